@@ -124,7 +124,7 @@ pub use samples::{
 };
 pub use schema_dry_run::{DryRunSchema, SchemaBreak, SchemaBreakKind, SchemaDryRun};
 pub use sql::{
-    ApplySql, Assumed, AssumedSchema, AssumedTopic, ChangeAction, Fate, HOLDER_WARNING, HolderLine, LiveClock,
+    ApplySql, Assumed, AssumedSchema, AssumedTopic, BEARER_WARNING, BearerLine, ChangeAction, Fate, LiveClock,
     LiveCosts, PlannedChange, Projects, RunningQuery, RunningQueryList, SqlChange, SqlChunk, SqlColumn, SqlColumns,
     SqlDone, SqlFile, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlPlan, SqlRequest, SqlResult, SqlVersion,
     cell_text, csv_cell,

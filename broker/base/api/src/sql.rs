@@ -3,18 +3,18 @@
 //! Not here: the language (`levada_sql`), and the parts of a processor's definition that SQL adds (`processors`).
 
 mod apply;
+mod bearer_line;
 mod cell;
 mod chunk;
-mod holder_line;
 mod line;
 mod projects;
 mod request;
 mod running;
 
 pub use apply::{ApplySql, Assumed, AssumedSchema, AssumedTopic, ChangeAction, PlannedChange, SqlFile, SqlPlan};
+pub use bearer_line::{BEARER_WARNING, BearerLine};
 pub use cell::{cell_text, csv_cell};
 pub use chunk::SqlChunk;
-pub use holder_line::{HOLDER_WARNING, HolderLine};
 pub use line::{
     SqlChange, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlResult, SqlVersion,
 };

@@ -6,6 +6,7 @@
 //!
 //! Not here: the language (`levada_sql`), the tasks of persistent queries (`levada_processors`), and HTTP.
 
+mod bearer;
 mod calls;
 mod catalog;
 mod changes;
@@ -13,7 +14,6 @@ mod dry_run;
 mod error;
 mod feed;
 mod hidden_records;
-mod holder;
 mod key_index;
 mod lines;
 mod live;
@@ -39,9 +39,9 @@ mod views;
 mod warning_watches;
 mod watcher;
 
+pub use bearer::{BearerError, BearerLines};
 pub use error::{ApplyError, QueryCause, QueryError};
 pub use feed::{FedRead, FeedNews, FeedSubscription, Feeds};
-pub use holder::{HolderError, HolderLines};
 pub use lines::SqlLines;
 pub use lookup::LookedUp;
 pub use mirrors::{CommitRecord, DeclarationHash, MirrorFuture, MirrorProgress, TableCommit};

@@ -82,7 +82,7 @@ fn plan_statement(
         has_older_node: !image.nodes.has(Feature::RowOptions),
     };
     let planned = catalog::plan(engine, who, &image, statement, &settings)?;
-    // The holder of a ticket would take a warning about the text for missing records. Its maker has got these warnings.
+    // The bearer of a ticket would take a warning about the text for missing records. Its maker has got these warnings.
     if who.acts_for_ticket() {
         return Ok((planned, Vec::new()));
     }

@@ -201,7 +201,7 @@ impl Gate {
                     let detail = "a ticket only reads its own topics, with GET, and runs the queries and writes that it names; use a token";
                     return Err(Problem::new(ErrorCode::Denied, detail));
                 }
-                // A page's tracing library adds it by itself, and a ticket stores no header of its holder.
+                // A page's tracing library adds it by itself, and a ticket stores no header of its bearer.
                 parts.headers.remove("traceparent");
             }
             client.count(&who, &meter, &self.connections)?;

@@ -1,7 +1,7 @@
 //! Errors of statements, queries and look-ups.
 
 use levada_api::{Effect, ErrorCode, Problem, WarningDetail, echo};
-use levada_queries::{ApplyError, HolderError, QueryCause, QueryError};
+use levada_queries::{ApplyError, BearerError, QueryCause, QueryError};
 use levada_sql::SqlErrorKind;
 
 use super::{denied, fetch, invalid_field, modules, processors, produce, registry};
@@ -56,15 +56,15 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
     if error.is_partial { problem.effect(Effect::Partial) } else { problem }
 }
 
-/// The same for the holder of a ticket.
-pub(crate) fn for_holder(error: HolderError, fields: FieldsIn) -> Problem {
+/// The same for the bearer of a ticket.
+pub(crate) fn for_bearer(error: BearerError, fields: FieldsIn) -> Problem {
     match error {
-        HolderError::NoQuery(name) => Problem::new(
+        BearerError::NoQuery(name) => Problem::new(
             ErrorCode::Denied,
             format!("this needs a ticket with the query {}; get one from POST /v1/tickets", echo(&name)),
         ),
-        HolderError::Shown(error) => problem(error, fields),
-        HolderError::Hidden(error) => {
+        BearerError::Shown(error) => problem(error, fields),
+        BearerError::Hidden(error) => {
             let Problem { code, retryable, members, .. } = problem(error, fields);
             let remedy = if retryable { "try again" } else { "to see why, run the query with a token" };
             let hidden =

@@ -71,7 +71,7 @@ impl LiveViewer {
             self.write(Delivery { present, changes, arrival: self.member.arrival(), sent: 0 }, &mut chunk);
         } else {
             self.follow_plan();
-            // Milliseconds would show the holder of a ticket when the run works.
+            // Milliseconds would show the bearer of a ticket when the run works.
             chunk.push(&SqlLine::Age { age_ms: self.member.run.age().as_secs() * 1_000 });
         }
         self.progress_at = start_of_step(&self.permissions) + SILENCE_MAX;

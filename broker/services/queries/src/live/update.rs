@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_api::HolderLine;
+use levada_api::BearerLine;
 use levada_engine::Permit;
 use levada_model::{Timestamp, Warning, WarningCode};
 use levada_processors::FlawedValues;
@@ -376,7 +376,7 @@ impl LiveQuery {
         }
         // Otherwise a bearer would get a version whenever a count in a warning changes.
         if warnings.iter().any(|warning| warning.code.affects_rows()) {
-            vec![HolderLine::warning()]
+            vec![BearerLine::warning()]
         } else {
             Vec::new()
         }

@@ -139,7 +139,7 @@ impl Mirrors {
         if is_visible { format!("the mirror {mirror}") } else { "the mirror".to_owned() }
     }
 
-    /// The holder of a ticket gets no details, whatever its maker may do.
+    /// The bearer of a ticket gets no details, whatever its maker may do.
     fn may(&self, who: &Principal, operation: Operation, topic: &TopicName) -> bool {
         !who.acts_for_ticket() && self.engine().check_access(who, operation, Resource::Topic(topic)).is_ok()
     }

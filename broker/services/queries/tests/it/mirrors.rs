@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
-use levada_api::{HOLDER_WARNING, SqlRequest};
+use levada_api::{BEARER_WARNING, SqlRequest};
 use levada_engine::{Idempotence, ProduceRequest, TransactionHandle, TransactionOutcome};
 use levada_harness::{LONG, me, name, pass, record, request, simulate};
 use levada_history::Dice;
@@ -234,8 +234,8 @@ fn an_old_commit_is_a_warning_for_each_reader_until_the_next_one() {
             assert!(warning.starts_with(start) && warning.contains(age) && warning.ends_with(&cause), "{warning}");
             assert!(!warning.contains(';'), "{warning}");
         }
-        let of_holder = lines_until_quiet(follow(&node, "LIVE SELECT n FROM t", None).await).await;
-        assert_eq!(of_holder.last().unwrap()["warnings"], json!([HOLDER_WARNING]));
+        let of_bearer = lines_until_quiet(follow(&node, "LIVE SELECT n FROM t", None).await).await;
+        assert_eq!(of_bearer.last().unwrap()["warnings"], json!([BEARER_WARNING]));
 
         *mirror.unread.lock() = Some(Vec::new());
         mirror.commit(&[]).await;
@@ -294,14 +294,14 @@ fn lost_records_and_left_out_values_are_warnings() {
         mirror.tables.lock().get_mut(&name("t")).unwrap().warnings = vec!["1 row is too large".to_owned()];
         mirror.tables.lock().get_mut(&name("u")).unwrap().left_out_columns = vec!["twice".to_owned()];
         mirror.commit(&[]).await;
-        for (table, warning, holder_is_warned) in [
+        for (table, warning, bearer_is_warned) in [
             ("t", "t lacks values: 1 row is too large", true),
             ("u", "u lacks columns: the database does not publish twice", false),
         ] {
             let sql = format!("SELECT * FROM {table}");
             assert_eq!(warnings(&node, &me(), &sql).await, warning);
-            let of_holder = lines_until_quiet(follow(&node, &sql, None).await).await;
-            assert_eq!(warnings_of(&of_holder), if holder_is_warned { &[HOLDER_WARNING][..] } else { &[] });
+            let of_bearer = lines_until_quiet(follow(&node, &sql, None).await).await;
+            assert_eq!(warnings_of(&of_bearer), if bearer_is_warned { &[BEARER_WARNING][..] } else { &[] });
         }
         assert_eq!(Page::open(&node, "LIVE SELECT * FROM u").await.warnings.as_array().unwrap().len(), 1);
         for sql in ["SELECT COUNT(*) FROM u", "SELECT id, n FROM u"] {

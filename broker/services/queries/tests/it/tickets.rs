@@ -15,7 +15,7 @@ use levada_api::NamedQuery;
 use levada_engine::{Presented, TicketScope};
 use levada_harness::{me, pass, produce, simulate};
 use levada_model::{RequestSource, TicketQuery};
-use levada_queries::{HolderError, HolderLines, QueryCause, QueryError};
+use levada_queries::{BearerError, BearerLines, QueryCause, QueryError};
 use levada_sql::limits::SQL_INTERVAL_MS_MAX;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -34,7 +34,7 @@ async fn run_as(
     subject: &str,
     query: TicketQuery,
     request: NamedQuery,
-) -> Result<HolderLines, HolderError> {
+) -> Result<BearerLines, BearerError> {
     let mut scope = TicketScope { subject: Some(subject.to_owned()), ..TicketScope::default() };
     scope.rights.queries.insert("q".to_owned(), Arc::new(query));
     let ticket = node.create_ticket(&me(), scope, 600_000).await.expect("a ticket").secret;
@@ -42,17 +42,17 @@ async fn run_as(
     node.queries.run_named(&who, NamedQuery { name: "q".to_owned(), ..request }).await
 }
 
-pub(crate) async fn follow(node: &Node, sql: &str, cursor: Option<String>) -> HolderLines {
+pub(crate) async fn follow(node: &Node, sql: &str, cursor: Option<String>) -> BearerLines {
     run_as(node, "ana", query_of(sql), NamedQuery { cursor, ..NamedQuery::default() }).await.expect("the query starts")
 }
 
-pub(crate) async fn next_lines(lines: &mut HolderLines) -> Vec<Value> {
+pub(crate) async fn next_lines(lines: &mut BearerLines) -> Vec<Value> {
     let chunk = lines.next().await.expect("the query continues").expect("the query has no error");
     chunk.iter().map(|(_, line)| serde_json::from_slice(line).expect("JSON")).collect()
 }
 
 /// The lines of the next chunk that has a row or a deletion.
-async fn next_changes(lines: &mut HolderLines) -> Vec<Value> {
+async fn next_changes(lines: &mut BearerLines) -> Vec<Value> {
     loop {
         let next = next_lines(lines).await;
         if next.iter().any(|line| line["type"] == "row" || line["type"] == "delete") {
@@ -62,7 +62,7 @@ async fn next_changes(lines: &mut HolderLines) -> Vec<Value> {
 }
 
 /// All lines up to the end, or up to a second without one.
-pub(crate) async fn lines_until_quiet(mut lines: HolderLines) -> Vec<Value> {
+pub(crate) async fn lines_until_quiet(mut lines: BearerLines) -> Vec<Value> {
     let mut all = Vec::new();
     while let Ok(Some(chunk)) = timeout(Duration::from_secs(1), lines.next()).await {
         let chunk = chunk.expect("the query has no error");
@@ -152,13 +152,13 @@ fn an_interval_is_rounded_up_so_that_pages_share_runs() {
 
         let request = NamedQuery { interval_ms: Some(SQL_INTERVAL_MS_MAX + 1), ..NamedQuery::default() };
         let error = run_as(&node, "ana", count, request).await.err();
-        let Some(HolderError::Shown(QueryError { cause, .. })) = error else { panic!("{error:?}") };
+        let Some(BearerError::Shown(QueryError { cause, .. })) = error else { panic!("{error:?}") };
         assert!(matches!(cause, QueryCause::Field { field: "interval_ms", .. }), "{cause:?}");
     });
 }
 
 /// A query that keeps much memory; none if it does not get that.
-async fn start_large(node: &Node, subject: &str) -> Option<HolderLines> {
+async fn start_large(node: &Node, subject: &str) -> Option<BearerLines> {
     let query = query_of("SELECT n, COUNT(*) FROM s GROUP BY n EMIT CHANGES LIMIT 9999");
     let mut lines = run_as(node, subject, query, NamedQuery::default()).await.expect("the query starts");
     let failure = async { while lines.next().await.expect("the query continues").is_ok() {} };
@@ -182,7 +182,7 @@ fn the_queries_of_one_subject_leave_memory_for_those_of_another() {
 }
 
 #[test]
-fn a_holder_continues_a_union_with_a_look_up_at_its_cursor() {
+fn a_bearer_continues_a_union_with_a_look_up_at_its_cursor() {
     on_one_node(async |node| {
         node.sql("CREATE STREAM s (shop INT, n INT); CREATE STREAM r (shop INT, n INT); CREATE TABLE t (n INT PRIMARY KEY, m INT)").await;
         node.sql("INSERT INTO t VALUES (1, 10), (2, 20); INSERT INTO s VALUES (7, 1); INSERT INTO r VALUES (8, 9)")
@@ -199,7 +199,7 @@ fn a_holder_continues_a_union_with_a_look_up_at_its_cursor() {
 }
 
 #[test]
-fn a_tail_counts_only_the_records_of_the_holder() {
+fn a_tail_counts_only_the_records_of_the_bearer() {
     on_one_node(async |node| {
         node.create_stream("s", 1).await;
         let values = (0..9_000).map(|n| json!({ "shop": if n % 2_000 == 0 { 7 } else { 8 }, "n": n / 2_000 }));

@@ -348,7 +348,7 @@ const ORDERS: &[Order] = &[
             "views",
             "changes",
             "calls",
-            "holder",
+            "bearer",
         ],
     },
     Order {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use levada_access::{Quota, QuotaExceeded};
 use levada_api::{NamedQuery, Problem, ReaderKind, SqlChunk, SqlRequest};
 use levada_model::{Principal, Timestamp};
-use levada_queries::{HolderLines, QueryService, SqlLines};
+use levada_queries::{BearerLines, QueryService, SqlLines};
 
-use crate::problems::sql::{FieldsIn, for_holder, problem};
+use crate::problems::sql::{FieldsIn, for_bearer, problem};
 use crate::readers::{LiveReader, Registration};
 use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
@@ -34,7 +34,7 @@ pub(in crate::routes) enum QueryLines {
     /// The lines of statements that the client has sent.
     Own(Box<SqlLines>),
     /// The lines of a query that the client's ticket names.
-    Named(Box<HolderLines>),
+    Named(Box<BearerLines>),
 }
 
 impl QueryOutput {
@@ -71,7 +71,7 @@ impl QueryOutput {
     /// Checks that the renewed ticket of `who` still allows the query.
     pub(in crate::routes) fn check_ticket(&self, who: &Principal) -> Result<(), Problem> {
         let QueryLines::Named(lines) = &self.lines else { return Ok(()) };
-        lines.check_ticket(who).map_err(|error| for_holder(error, FieldsIn::Json))
+        lines.check_ticket(who).map_err(|error| for_bearer(error, FieldsIn::Json))
     }
 
     /// Lists the query among the readers of its topics.
@@ -111,7 +111,7 @@ impl QueryOutput {
         let chunk = match &mut self.lines {
             QueryLines::Own(lines) => lines.next().await.transpose().map_err(|error| problem(error, FieldsIn::Json))?,
             QueryLines::Named(lines) => {
-                lines.next().await.transpose().map_err(|error| for_holder(error, FieldsIn::Json))?
+                lines.next().await.transpose().map_err(|error| for_bearer(error, FieldsIn::Json))?
             }
         };
         self.is_admitted = false;
@@ -122,7 +122,7 @@ impl QueryOutput {
     pub(crate) async fn failure(&mut self) -> Problem {
         match &mut self.lines {
             QueryLines::Own(lines) => problem(lines.failure().await, FieldsIn::Json),
-            QueryLines::Named(lines) => for_holder(lines.failure().await, FieldsIn::Json),
+            QueryLines::Named(lines) => for_bearer(lines.failure().await, FieldsIn::Json),
         }
     }
 
@@ -149,7 +149,7 @@ impl QueryLines {
                 Self::Own(queries.query(who, request).await.map_err(|error| problem(error, fields))?.into())
             }
             QueryRequest::Named(request) => {
-                Self::Named(queries.run_named(who, request).await.map_err(|error| for_holder(error, fields))?.into())
+                Self::Named(queries.run_named(who, request).await.map_err(|error| for_bearer(error, fields))?.into())
             }
         })
     }

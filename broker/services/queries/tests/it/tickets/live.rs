@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use levada_api::{HOLDER_WARNING, NamedQuery};
+use levada_api::{BEARER_WARNING, NamedQuery};
 use levada_harness::{pass, simulate};
 use levada_model::TicketQuery;
-use levada_queries::HolderLines;
+use levada_queries::BearerLines;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -13,7 +13,7 @@ use super::{follow, next_lines, query_of, run_as};
 use crate::support::{Cluster, on_one_node, rows_of};
 
 /// The lines up to the end of the next version.
-async fn next_version(lines: &mut HolderLines) -> Vec<Value> {
+async fn next_version(lines: &mut BearerLines) -> Vec<Value> {
     let mut version = Vec::<Value>::new();
     while version.last().is_none_or(|line| line["type"] != "caught_up") {
         version.extend(timeout(Duration::from_secs(5), next_lines(lines)).await.expect("a version comes"));
@@ -34,7 +34,7 @@ fn no_line_comes_because_of_another_customer_and_all_warnings_are_the_fixed_one(
                 node.write("s", &[("", value, 1)]).await;
                 let next = next_lines(&mut lines).await;
                 if warns {
-                    assert_eq!(next[0]["warnings"], json!([HOLDER_WARNING]), "{next:?}");
+                    assert_eq!(next[0]["warnings"], json!([BEARER_WARNING]), "{next:?}");
                 } else {
                     assert_eq!(next, [json!({"type": "progress", "age_ms": 0})]);
                     assert!(began.elapsed() > Duration::from_millis(8_900));
@@ -44,7 +44,7 @@ fn no_line_comes_because_of_another_customer_and_all_warnings_are_the_fixed_one(
     }
 }
 
-/// The holder's node has no replica of the notes, and is cut off from them while it computes. So it reads them much
+/// The bearer's node has no replica of the notes, and is cut off from them while it computes. So it reads them much
 /// later than the orders.
 #[test]
 fn a_row_that_moves_during_a_computation_shows_no_partner_of_its_new_customer() {
@@ -57,14 +57,14 @@ fn a_row_that_moves_during_a_computation_shows_no_partner_of_its_new_customer() 
         let of_orders = cluster.leader("orders", 0).await;
         let of_notes = cluster.leader("notes", 0).await;
         assert_ne!(of_orders, of_notes);
-        let of_holder = cluster.other_than(&[of_orders, of_notes]);
+        let of_bearer = cluster.other_than(&[of_orders, of_notes]);
         let sql = "LIVE SELECT o.n, t.text FROM orders o JOIN notes t ON o.id = t.id WHERE o.shop = 7";
-        let mut lines = follow(&cluster.node(of_holder), sql, None).await;
+        let mut lines = follow(&cluster.node(of_bearer), sql, None).await;
         next_version(&mut lines).await;
 
         let writer = cluster.node(of_orders);
         let now = writer.processors.engine().now().0;
-        cluster.cut(of_holder, of_notes);
+        cluster.cut(of_bearer, of_notes);
         writer.write("orders", &[("a", r#"{"shop":7,"n":2}"#, now)]).await;
         pass(Duration::from_millis(200)).await;
         writer.write("orders", &[("a", r#"{"shop":8,"n":2}"#, now)]).await;

@@ -1,4 +1,4 @@
-//! Cards move between two teams all the time, and have a marker only while they belong to the other team. The holder's
+//! Cards move between two teams all the time, and have a marker only while they belong to the other team. The bearer's
 //! node has no replica of any topic, so several writes land between any two of its steps.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use levada_api::NamedQuery;
 use levada_engine::{Idempotence, ProduceRequest, TransactionOutcome};
 use levada_harness::{Calls, Effect, begin_with, me, name, offsets, pass, record, request, simulate};
 use levada_model::TicketQuery;
-use levada_queries::HolderLines;
+use levada_queries::BearerLines;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -67,7 +67,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Also returns the node of the holder.
+    /// Also returns the node of the bearer.
     async fn start(cluster: &Cluster, has_identical_notes: bool) -> (Self, Node) {
         let mut leaders = BTreeMap::new();
         let mut ids = Vec::new();
@@ -99,7 +99,7 @@ impl Writer {
             let card = 1 + round % LAST_RETURNING_CARD;
             self.set_team(card, 8).await;
             self.set_note(card, MARKER, round).await;
-            // So that the holder meets the moves in each of its steps.
+            // So that the bearer meets the moves in each of its steps.
             pass(Duration::from_millis(u64::from(round % 7))).await;
             self.set_note(card, "own", round).await;
             self.set_team(card, 7).await;
@@ -149,7 +149,7 @@ impl Writer {
     }
 }
 
-async fn open(node: &Node, sql: &str, team: u32) -> HolderLines {
+async fn open(node: &Node, sql: &str, team: u32) -> BearerLines {
     let query = TicketQuery { params: vec![Some(team.to_string()); sql.matches('?').count()], ..query_of(sql) };
     run_as(node, "ana", query, NamedQuery::default()).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"))
 }
@@ -234,7 +234,7 @@ async fn check_first_card(node: &Node, is_own: bool, must_warn: bool) {
 }
 
 /// The new rows of the next version, and whether it has a warning.
-async fn next_version(lines: &mut HolderLines) -> (Vec<Value>, bool) {
+async fn next_version(lines: &mut BearerLines) -> (Vec<Value>, bool) {
     let mut all = Vec::new();
     loop {
         all.extend(next_lines(lines).await);

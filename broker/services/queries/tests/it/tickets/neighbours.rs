@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_api::HOLDER_WARNING;
+use levada_api::BEARER_WARNING;
 use levada_engine::{Presented, TicketScope};
 use levada_harness::{me, name, pass, record, request, simulate};
 use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
@@ -74,7 +74,7 @@ fn a_fast_clock_of_a_page_makes_no_record_late_in_any_query_that_it_reaches() {
 }
 
 #[test]
-fn each_kind_of_omitted_record_warns_only_the_holder_with_its_key() {
+fn each_kind_of_omitted_record_warns_only_the_bearer_with_its_key() {
     on_one_node(async |node| {
         node.sql(&format!(
             "{VISITS}; CREATE STREAM renamed AS SELECT c AS who, product, n FROM visits;
@@ -104,7 +104,7 @@ fn each_kind_of_omitted_record_warns_only_the_holder_with_its_key() {
 }
 
 #[test]
-fn all_holders_are_warned_if_the_key_does_not_say_whose_rows_lack_the_record() {
+fn all_bearers_are_warned_if_the_key_does_not_say_whose_rows_lack_the_record() {
     on_one_node(async |node| {
         node.sql(&format!(
             "{VISITS}; {INTEREST};
@@ -127,7 +127,7 @@ fn all_holders_are_warned_if_the_key_does_not_say_whose_rows_lack_the_record() {
 }
 
 #[test]
-fn the_warning_of_a_materialized_view_reaches_only_the_holders_whose_records_cause_it() {
+fn the_warning_of_a_materialized_view_reaches_only_the_bearers_whose_records_cause_it() {
     on_one_node(async |node| {
         node.sql(&format!(
             "{VISITS}; CREATE TABLE orders (id INT PRIMARY KEY, c STRING, day INT, n INT);
@@ -158,7 +158,7 @@ fn the_warning_of_a_materialized_view_reaches_only_the_holders_whose_records_cau
         // The view keeps its rows, and its warning the same words.
         node.write("orders", &[("1", r#"{"c":"ana","n":"many"}"#, 2)]).await;
         let lines = lines_of(&mut open_page, "").await;
-        assert!(lines.iter().any(|line| line["warnings"] == json!([HOLDER_WARNING])), "{lines:?}");
+        assert!(lines.iter().any(|line| line["warnings"] == json!([BEARER_WARNING])), "{lines:?}");
         assert!(!is_warned(&node, "SELECT * FROM large WHERE who = 'ben'").await);
         node.write("orders", &[("3", "no JSON", 2)]).await;
         assert!(is_warned(&node, "SELECT * FROM large WHERE who = 'ben'").await, "it belongs to no customer");

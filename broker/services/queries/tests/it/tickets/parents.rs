@@ -3,7 +3,7 @@
 use levada_api::NamedQuery;
 use levada_harness::{produce, simulate};
 use levada_model::{Feature, TicketQuery};
-use levada_queries::{HolderError, HolderLines, QueryCause};
+use levada_queries::{BearerError, BearerLines, QueryCause};
 use levada_soak::quick_or_full;
 use levada_sql::limits::{SQL_LIVE_ROWS_MAX, SQL_MEMBERSHIP_BYTES_MAX};
 use serde_json::{Value, json};
@@ -34,13 +34,13 @@ async fn declare(node: &Node, count: usize, id_bytes: usize) {
     }
 }
 
-async fn open(node: &Node, sql: &str) -> Result<HolderLines, HolderError> {
+async fn open(node: &Node, sql: &str) -> Result<BearerLines, BearerError> {
     let query = TicketQuery { params: vec![Some("7".to_owned()); sql.matches('?').count()], ..query_of(sql) };
     run_as(node, "ana", query, NamedQuery::default()).await
 }
 
 /// The rows up to the end of the result or of a version, which must have no warning.
-async fn next_rows(lines: &mut HolderLines) -> Value {
+async fn next_rows(lines: &mut BearerLines) -> Value {
     let mut all = Vec::<Value>::new();
     while all.last().is_none_or(|line| line["type"] != "end" && line["type"] != "caught_up") {
         all.extend(next_lines(lines).await);
@@ -92,13 +92,13 @@ fn a_live_query_follows_parents_that_exceed_the_text_of_a_statement() {
 }
 
 #[test]
-fn the_holder_reads_which_limit_its_parents_exceed() {
+fn the_bearer_reads_which_limit_its_parents_exceed() {
     on_one_node(async |node| {
         let id_bytes = 8 << 10;
         declare(&node, SQL_MEMBERSHIP_BYTES_MAX / id_bytes, id_bytes).await;
         let mut live = open(&node, &format!("LIVE {IN_CARDS}")).await.expect("the query starts");
         for error in [open(&node, IN_CARDS).await.err().expect("it fails"), live.failure().await] {
-            let HolderError::Shown(error) = error else { panic!("{error:?}") };
+            let BearerError::Shown(error) = error else { panic!("{error:?}") };
             assert!(matches!(error.cause, QueryCause::MembershipTooLarge), "{error:?}");
         }
     });

@@ -1,5 +1,5 @@
 //! The query of a ticket either reveals nothing of the rows that it excludes, or is rejected. In the texts, `$` is a
-//! value of the page. Each `?` is 7, the holder's shop.
+//! value of the page. Each `?` is 7, the bearer's shop.
 
 mod dashboards;
 mod memberships;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use levada_api::{NamedQuery, SqlRequest};
 use levada_harness::{me, pass};
 use levada_model::TicketQuery;
-use levada_queries::{HolderError, HolderLines};
+use levada_queries::{BearerError, BearerLines};
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -56,13 +56,13 @@ fn ticket_query(text: &str) -> TicketQuery {
     TicketQuery { params, ..query_of(&text.replace('$', "?")) }
 }
 
-async fn run(node: &Node, text: &str) -> Result<HolderLines, HolderError> {
+async fn run(node: &Node, text: &str) -> Result<BearerLines, BearerError> {
     let params = text.matches('$').map(|_| to_raw_value(&OF_PAGE).unwrap()).collect();
     run_as(node, "ana", ticket_query(text), NamedQuery { params, ..NamedQuery::default() }).await
 }
 
 /// The lines until the end, or until none comes for a while.
-pub(super) async fn lines_of(lines: &mut HolderLines, text: &str) -> Vec<Value> {
+pub(super) async fn lines_of(lines: &mut BearerLines, text: &str) -> Vec<Value> {
     let mut all = Vec::new();
     while let Ok(Some(chunk)) = timeout(Duration::from_secs(3), lines.next()).await {
         let chunk = chunk.unwrap_or_else(|error| panic!("{text}: {error:?}"));
@@ -212,7 +212,7 @@ fn a_row_that_moves_to_another_customer_never_shows_its_new_values() {
         write_rows(&node).await;
         let one_side = "SELECT p.n FROM orders o JOIN parcels p ON o.id = p.id WHERE o.shop = ?";
         assert_eq!(rows_of(&lines_of(&mut run(&node, one_side).await.unwrap(), one_side).await), [json!({"n": 1})]);
-        assert!(matches!(run(&node, &format!("{one_side} EMIT CHANGES")).await, Err(HolderError::Hidden(_))));
+        assert!(matches!(run(&node, &format!("{one_side} EMIT CHANGES")).await, Err(BearerError::Hidden(_))));
 
         let text = format!("{one_side} AND p.shop = ? EMIT CHANGES");
         let mut viewer = run(&node, &text).await.unwrap();
@@ -237,7 +237,7 @@ fn no_record_of_another_customer_decides_what_a_name_means() {
         ] {
             let error = node.queries.check_ticket_query(&me(), &ticket_query(text)).await.expect_err(text);
             assert!(error.to_string().contains("declare the columns of plain"), "{error}");
-            assert!(matches!(run(&node, text).await, Err(HolderError::Hidden(_))), "{text}");
+            assert!(matches!(run(&node, text).await, Err(BearerError::Hidden(_))), "{text}");
         }
         assert_quiet(
             &node,

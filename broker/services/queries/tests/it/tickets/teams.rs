@@ -5,7 +5,7 @@ use std::time::Duration;
 use levada_api::NamedQuery;
 use levada_harness::{me, simulate};
 use levada_model::TicketQuery;
-use levada_queries::HolderLines;
+use levada_queries::BearerLines;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ const POSTS: &str = "CREATE STREAM posts (room INT, author STRING, n INT) WITH (
 const ROOMS: &str = "room IN (SELECT room FROM members WHERE member = ?)";
 
 /// Returns with the rows of the first version. Each `?` is the member.
-async fn open(node: &Node, member: &str, sql: &str) -> (HolderLines, Vec<Value>) {
+async fn open(node: &Node, member: &str, sql: &str) -> (BearerLines, Vec<Value>) {
     let params = vec![Some(json!(member).to_string()); sql.matches('?').count()];
     let query = TicketQuery { params, ..query_of(sql) };
     let mut lines = run_as(node, member, query, NamedQuery::default()).await.expect("the query starts");
@@ -27,7 +27,7 @@ async fn open(node: &Node, member: &str, sql: &str) -> (HolderLines, Vec<Value>)
 }
 
 /// The rows that come up to the version with all earlier writes.
-async fn sync(lines: &mut HolderLines) -> Vec<Value> {
+async fn sync(lines: &mut BearerLines) -> Vec<Value> {
     lines.sync();
     let mut rows = Vec::new();
     while !lines.query_lines().is_synced() {

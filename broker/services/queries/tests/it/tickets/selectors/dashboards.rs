@@ -2,7 +2,7 @@
 
 use levada_api::NamedQuery;
 use levada_harness::{me, produce};
-use levada_queries::HolderError;
+use levada_queries::BearerError;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ async fn write_members(node: &Node) {
 }
 
 /// The column `n` of a bounded query that a ticket accepts, and that gives no warning.
-async fn numbers(node: &Node, text: &str, of_page: Value) -> Result<Value, HolderError> {
+async fn numbers(node: &Node, text: &str, of_page: Value) -> Result<Value, BearerError> {
     node.queries.check_ticket_query(&me(), &ticket_query(text)).await.expect(text);
     let request = NamedQuery { params: serde_json::from_str(&of_page.to_string()).unwrap(), ..NamedQuery::default() };
     let lines = lines_of(&mut run_as(node, "ana", ticket_query(text), request).await?, text).await;
@@ -74,7 +74,7 @@ fn the_usual_queries_of_a_dashboard_run_with_a_value_or_a_membership_as_their_se
 }
 
 #[test]
-fn a_holder_reads_why_its_value_is_rejected() {
+fn a_bearer_reads_why_its_value_is_rejected() {
     on_one_node(async |node| {
         declare(&node).await;
         for (rest, value, words) in [
@@ -84,7 +84,7 @@ fn a_holder_reads_why_its_value_is_rejected() {
         ] {
             let result = numbers(&node, &format!("SELECT n FROM s WHERE shop = ? {rest}"), json!([value])).await;
             assert!(
-                matches!(&result, Err(HolderError::Shown(error)) if error.to_string().contains(words)),
+                matches!(&result, Err(BearerError::Shown(error)) if error.to_string().contains(words)),
                 "{result:?}"
             );
         }

@@ -1,4 +1,4 @@
-//! An equality with the holder's own rows selects a source in each spelling. The holder is member 7, in the rooms 1 and
+//! An equality with the bearer's own rows selects a source in each spelling. The bearer is member 7, in the rooms 1 and
 //! 2 of team 7. All rows of room 3 belong to member 8, and have a bad value.
 
 use std::time::Duration;
@@ -40,7 +40,7 @@ fn numbers(lines: &[Value]) -> Value {
     numbers.into()
 }
 
-/// The records that the holder's live query has read for its first version.
+/// The records that the bearer's live query has read for its first version.
 async fn records_read(node: &Node, text: &str) -> u64 {
     let mut lines = run(node, &format!("LIVE {text}")).await.expect(text);
     lines_of(&mut lines, text).await;

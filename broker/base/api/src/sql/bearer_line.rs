@@ -5,17 +5,17 @@ use levada_model::{Warning, WarningCode};
 use super::{SqlChunk, SqlColumns, SqlLine, SqlLineType, SqlVersion};
 
 /// The only warning that a ticket's bearer receives.
-pub const HOLDER_WARNING: &str = "the result may lack records or values; to see why, run the query with a token";
+pub const BEARER_WARNING: &str = "the result may lack records or values; to see why, run the query with a token";
 
 /// A line for a ticket's bearer. It cannot carry a record count, an offset or free text, which could reveal something
 /// about other rows.
 #[derive(Clone, Copy, Debug)]
-pub enum HolderLine<'a> {
+pub enum BearerLine<'a> {
     /// The first line of a result.
     Columns(&'a SqlColumns),
     /// A push query has sent the current rows of its table.
     CaughtUp,
-    /// The end of a version of a live result. All of its warnings are replaced by [`HOLDER_WARNING`].
+    /// The end of a version of a live result. All of its warnings are replaced by [`BEARER_WARNING`].
     Version(&'a SqlVersion),
     /// A live query still runs.
     Age {
@@ -36,10 +36,10 @@ pub enum HolderLine<'a> {
     },
 }
 
-impl HolderLine<'_> {
+impl BearerLine<'_> {
     /// The warning that replaces all warnings about the rows.
     pub fn warning() -> Warning {
-        Warning::new(WarningCode::Incomplete, HOLDER_WARNING)
+        Warning::new(WarningCode::Incomplete, BEARER_WARNING)
     }
 
     /// Adds this line to a chunk.
@@ -79,12 +79,12 @@ mod tests {
         let mut written = SqlChunk::default();
         let columns = SqlColumns { kind: SqlKind::Table, columns: Vec::new(), push: true, resumed: false, live: false };
         for line in [
-            HolderLine::Columns(&columns),
-            HolderLine::CaughtUp,
-            HolderLine::Progress { cursor: Some("abc") },
-            HolderLine::Progress { cursor: None },
-            HolderLine::Incomplete,
-            HolderLine::End { rows: 5 },
+            BearerLine::Columns(&columns),
+            BearerLine::CaughtUp,
+            BearerLine::Progress { cursor: Some("abc") },
+            BearerLine::Progress { cursor: None },
+            BearerLine::Incomplete,
+            BearerLine::End { rows: 5 },
         ] {
             line.write(&mut written);
         }

@@ -1,5 +1,5 @@
-//! The named queries of tickets. Such a query runs like any other, as the ticket's maker, and its holder gets only
-//! [`HolderLines`].
+//! The named queries of tickets. Such a query runs like any other, as the ticket's maker, and its bearer gets only
+//! [`BearerLines`].
 //!
 //! Not here: how a ticket is made (`levada_engine`).
 
@@ -20,15 +20,15 @@ use serde_json::value::RawValue;
 use crate::error::{QueryCause, QueryError};
 use crate::request_context::{RequestContext, check_fields};
 use crate::service::QueryService;
-pub use error::HolderError;
-pub use lines::HolderLines;
+pub use error::BearerError;
+pub use lines::BearerLines;
 
 /// The values of `interval_ms` for a page. Each one has its own shared run, so a page must not choose freely.
 const INTERVALS_MS: [u64; 10] = [0, 100, 200, 500, 1_000, 5_000, 15_000, 60_000, 600_000, SQL_INTERVAL_MS_MAX];
 
 impl QueryService {
     /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it, and
-    /// that the holder learns nothing of the rows that it excludes. Returns what is probably a mistake in the query.
+    /// that the bearer learns nothing of the rows that it excludes. Returns what is probably a mistake in the query.
     ///
     /// # Errors
     /// See [`QueryCause`].
@@ -40,18 +40,18 @@ impl QueryService {
     /// Runs a query that the ticket of `who` names.
     ///
     /// # Errors
-    /// See [`HolderError`].
+    /// See [`BearerError`].
     #[boxed]
-    pub async fn run_named(self: &Arc<Self>, who: &Principal, request: NamedQuery) -> Result<HolderLines, HolderError> {
+    pub async fn run_named(self: &Arc<Self>, who: &Principal, request: NamedQuery) -> Result<BearerLines, BearerError> {
         let NamedQuery { name, params, interval_ms, cursor } = request;
         let Some((maker, query)) = who.ticket_query(&name) else {
             self.engine.access().reject(Denied::new(who, Operation::Read, Resource::Cluster, DenialCause::Ticket));
-            return Err(HolderError::NoQuery(name));
+            return Err(BearerError::NoQuery(name));
         };
         let expected = query.params.iter().filter(|value| value.is_none()).count();
         if params.len() != expected {
             let reason = format!("it has {} values, and the ticket leaves {expected} to the page", params.len());
-            return Err(HolderError::shown(QueryCause::Field { field: "params", reason }));
+            return Err(BearerError::shown(QueryCause::Field { field: "params", reason }));
         }
         let interval_ms = Some(rounded_interval(interval_ms.unwrap_or(0)));
         let mut request = SqlRequest { interval_ms, ..request_of(&query, params) };
@@ -59,12 +59,12 @@ impl QueryService {
         let key = image.access.settings.ticket_key.as_ref().expect("the key of tickets is never removed");
         let secret = key.query_secret(who.as_str(), &request.sql, request.params.iter().map(|value| value.get()));
         if let Some(cursor) = cursor {
-            request.cursor = Some(cursor::open(&secret, &cursor).ok_or_else(HolderError::invalid_cursor)?);
+            request.cursor = Some(cursor::open(&secret, &cursor).ok_or_else(BearerError::invalid_cursor)?);
             request.from = None;
         }
         let lines = self.run_request(context_of(maker, &query, request), true).await;
-        let lines = lines.map_err(|error| HolderError::of_query(error, &query.sql))?;
-        Ok(HolderLines::new(lines, name, query, secret))
+        let lines = lines.map_err(|error| BearerError::of_query(error, &query.sql))?;
+        Ok(BearerLines::new(lines, name, query, secret))
     }
 
     async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<Warning>, QueryCause> {

@@ -1,4 +1,4 @@
-//! The cursor that the holder of a ticket gets: the query's own cursor with numbers of a fixed width, encrypted. So
+//! The cursor that the bearer of a ticket gets: the query's own cursor with numbers of a fixed width, encrypted. So
 //! neither its text nor its length says how many records others have written.
 
 use bytes::Buf;
@@ -13,15 +13,15 @@ use crate::query::{Cursor, StreamPosition};
 const NEXT_STREAM: u32 = u32::MAX;
 
 /// Encrypts the cursors of one viewer.
-pub(super) struct HolderCursors {
+pub(super) struct BearerCursors {
     /// The last position of the query, as its own cursor.
     pub(super) position: Option<String>,
-    /// Counts from a random start. Equal positions get different texts, so a holder does not see whether others have
+    /// Counts from a random start. Equal positions get different texts, so a bearer does not see whether others have
     /// written.
     nonce: u128,
 }
 
-impl HolderCursors {
+impl BearerCursors {
     pub(super) fn new() -> Self {
         Self { position: None, nonce: u128::from_le_bytes(random()) }
     }

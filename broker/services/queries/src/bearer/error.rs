@@ -1,4 +1,4 @@
-//! Decides which errors the holder of a ticket may read. The text of any other error may quote or count the records of
+//! Decides which errors the bearer of a ticket may read. The text of any other error may quote or count the records of
 //! other users.
 
 use levada_sql::SqlErrorKind;
@@ -7,16 +7,16 @@ use crate::error::{QueryCause, QueryError};
 
 /// Why a named query has failed.
 #[derive(Debug)]
-pub enum HolderError {
+pub enum BearerError {
     /// The client has no ticket with a query of this name.
     NoQuery(String),
-    /// The error is about the holder's own request or ticket.
+    /// The error is about the bearer's own request or ticket.
     Shown(QueryError),
-    /// The holder may learn only the kind of the error.
+    /// The bearer may learn only the kind of the error.
     Hidden(QueryError),
 }
 
-impl HolderError {
+impl BearerError {
     /// The error of a query with this text.
     pub(super) fn of_query(error: QueryError, sql: &str) -> Self {
         // The same query may well succeed with a token, so only the log can tell its maker.

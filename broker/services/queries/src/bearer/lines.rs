@@ -1,24 +1,24 @@
 //! The only way from the lines of a named query to the bearer of the ticket. Only rows, deletions and the ends of
-//! versions without warnings pass. Each other line is written again as a [`HolderLine`], or dropped.
+//! versions without warnings pass. Each other line is written again as a [`BearerLine`], or dropped.
 
 use std::sync::Arc;
 
 use levada_access::QuerySecret;
-use levada_api::{HolderLine, SqlChunk, SqlLine, SqlLineType};
+use levada_api::{BearerLine, SqlChunk, SqlLine, SqlLineType};
 use levada_model::{Principal, TicketQuery, json};
 use tokio::time::{Instant, timeout_at};
 
-use super::cursor::HolderCursors;
-use super::error::HolderError;
+use super::cursor::BearerCursors;
+use super::error::BearerError;
 use crate::lines::{SILENCE_MAX, SqlLines};
 
 /// The lines of a named query. Dropping it ends the query.
-pub struct HolderLines {
+pub struct BearerLines {
     lines: SqlLines,
     name: String,
     query: Arc<TicketQuery>,
     secret: QuerySecret,
-    cursors: HolderCursors,
+    cursors: BearerCursors,
     /// Whether the keys are no secret: the rows have their columns, or a live query has made them.
     shows_keys: bool,
     has_warned: bool,
@@ -28,9 +28,9 @@ pub struct HolderLines {
     progress_at: Instant,
 }
 
-impl HolderLines {
+impl BearerLines {
     pub(super) fn new(lines: SqlLines, name: String, query: Arc<TicketQuery>, secret: QuerySecret) -> Self {
-        let cursors = HolderCursors::new();
+        let cursors = BearerCursors::new();
         let progress_at = Instant::now() + SILENCE_MAX;
         Self {
             lines,
@@ -46,7 +46,7 @@ impl HolderLines {
     }
 
     /// Returns the next lines, as [`SqlLines::next`] does.
-    pub async fn next(&mut self) -> Option<Result<SqlChunk, HolderError>> {
+    pub async fn next(&mut self) -> Option<Result<SqlChunk, BearerError>> {
         let mut shown = SqlChunk::default();
         while shown.is_empty() {
             // The `progress` lines of a live query have fixed times already.
@@ -55,7 +55,7 @@ impl HolderLines {
             let next = if is_live { Ok(next.await) } else { timeout_at(self.progress_at, next).await };
             match next {
                 Ok(Some(Ok(chunk))) => self.rewrite(&chunk, &mut shown),
-                Ok(Some(Err(error))) => return Some(Err(HolderError::of_query(error, &self.query.sql))),
+                Ok(Some(Err(error))) => return Some(Err(BearerError::of_query(error, &self.query.sql))),
                 Ok(None) => return None,
                 Err(_) if self.is_ahead_of_cursor => self.progress_at += SILENCE_MAX,
                 Err(_) => self.write_progress(&mut shown),
@@ -65,18 +65,18 @@ impl HolderLines {
     }
 
     /// Waits for a failure, as [`SqlLines::failure`] does.
-    pub async fn failure(&mut self) -> HolderError {
-        HolderError::of_query(self.lines.failure().await, &self.query.sql)
+    pub async fn failure(&mut self) -> BearerError {
+        BearerError::of_query(self.lines.failure().await, &self.query.sql)
     }
 
     /// Checks that the ticket of `who` still has this query, after a renewal.
     ///
     /// # Errors
     /// When the name is missing, or means another query.
-    pub fn check_ticket(&self, who: &Principal) -> Result<(), HolderError> {
+    pub fn check_ticket(&self, who: &Principal) -> Result<(), BearerError> {
         match who.ticket_query(&self.name) {
             Some((_, query)) if query == self.query => Ok(()),
-            _ => Err(HolderError::NoQuery(self.name.clone())),
+            _ => Err(BearerError::NoQuery(self.name.clone())),
         }
     }
 
@@ -112,11 +112,11 @@ impl HolderLines {
             SqlLine::Columns(columns) => {
                 // A column is a key only if the query selects all parts of the key.
                 self.shows_keys = columns.live || columns.columns.iter().any(|column| column.key);
-                HolderLine::Columns(&columns).write(shown);
+                BearerLine::Columns(&columns).write(shown);
             }
-            SqlLine::CaughtUp => HolderLine::CaughtUp.write(shown),
-            SqlLine::Version(version) => HolderLine::Version(&version).write(shown),
-            SqlLine::Age { age_ms } => HolderLine::Age { age_ms }.write(shown),
+            SqlLine::CaughtUp => BearerLine::CaughtUp.write(shown),
+            SqlLine::Version(version) => BearerLine::Version(&version).write(shown),
+            SqlLine::Age { age_ms } => BearerLine::Age { age_ms }.write(shown),
             SqlLine::Progress { cursor, .. } => {
                 self.cursors.position = cursor;
                 if std::mem::take(&mut self.is_ahead_of_cursor)
@@ -129,9 +129,9 @@ impl HolderLines {
             SqlLine::Warning(warning) if self.has_warned || !warning.code.affects_rows() => {}
             SqlLine::Warning(_) => {
                 self.has_warned = true;
-                HolderLine::Incomplete.write(shown);
+                BearerLine::Incomplete.write(shown);
             }
-            SqlLine::End { rows, .. } => HolderLine::End { rows }.write(shown),
+            SqlLine::End { rows, .. } => BearerLine::End { rows }.write(shown),
             SqlLine::Done(_) | SqlLine::Problem { .. } | SqlLine::Row { .. } | SqlLine::Delete { .. } => {
                 unreachable!("a SELECT has no such line, or it is a change")
             }
@@ -139,7 +139,7 @@ impl HolderLines {
     }
 
     fn write_progress(&mut self, shown: &mut SqlChunk) {
-        HolderLine::Progress { cursor: self.cursors.seal(&self.secret).as_deref() }.write(shown);
+        BearerLine::Progress { cursor: self.cursors.seal(&self.secret).as_deref() }.write(shown);
         self.progress_at = Instant::now() + SILENCE_MAX;
     }
 }
