@@ -2,7 +2,7 @@
 //!
 //! `cargo bench -p levada-log`. `LEVADA_BENCH_MIB` (1024) is the log's size, `LEVADA_BENCH_KEYS` (1,000,000) how many
 //! keys it has, `LEVADA_BENCH_TURNS` (3) how often all is done, `LEVADA_BENCH_IN` the folder for it (the system's for
-//! temporary files). Each turn writes the log again, copies its segments file by file with a sync each, and compacts
+//! temporary files). Each round writes the log again, copies its segments file by file with a sync each, and compacts
 //! it.
 #![expect(clippy::print_stdout, reason = "a bench reports on its standard output")]
 #![expect(clippy::disallowed_methods, reason = "the copy is what a plain program would do")]
@@ -39,11 +39,11 @@ struct Run {
 fn main() {
     let bytes = number_from_env("LEVADA_BENCH_MIB", 1024) * MIB;
     let keys = number_from_env("LEVADA_BENCH_KEYS", 1_000_000);
-    let turns = number_from_env("LEVADA_BENCH_TURNS", 3);
+    let rounds = number_from_env("LEVADA_BENCH_TURNS", 3);
     println!("{} MiB, {keys} keys, values of {VALUE_BYTES} bytes, {BATCH_RECORDS} records a batch", bytes / MIB);
-    println!("| turn | way | MB/s | of copy | passes | MiB after | peak of allocations, MiB |");
+    println!("| round | way | MB/s | of copy | passes | MiB after | peak of allocations, MiB |");
     println!("|---|---|---|---|---|---|---|");
-    for turn in 1..=turns {
+    for round in 1..=rounds {
         let dir = match env::var_os("LEVADA_BENCH_IN") {
             Some(place) => tempfile::tempdir_in(place),
             None => tempfile::tempdir(),
@@ -57,13 +57,13 @@ fn main() {
             let copy = *copied.get_or_insert_with(|| {
                 let took = copy(&path, &dir.path().join("copy"));
                 let rate = rate(size, took);
-                println!("| {turn} | copy with syncs | {rate:.0} | 1.00 | | {} | |", size / MIB);
+                println!("| {round} | copy with syncs | {rate:.0} | 1.00 | | {} | |", size / MIB);
                 rate
             });
             let run = compact(&mut log);
             let rate = rate(size, run.took);
             println!(
-                "| {turn} | compaction, {} MiB for keys | {rate:.0} | {:.2} | {} | {} | {:.1} |",
+                "| {round} | compaction, {} MiB for keys | {rate:.0} | {:.2} | {} | {} | {:.1} |",
                 memory_bytes / (1 << 20),
                 rate / copy,
                 run.passes,

@@ -66,15 +66,15 @@ async fn keys_have_the_same_partitions_as_in_kafka_and_keyless_requests_rotate()
     let produced = produce(&engine, "ten", vec![record("wu", "x"), record("thingäöüÄÖÜ", "y")]).await;
     let placed: Vec<_> = produced.records.iter().map(|placed| placed.as_ref().expect("stored").partition).collect();
     assert_eq!(placed, [p(0), p(2)]);
-    let mut turns = BTreeSet::new();
+    let mut used_partitions = BTreeSet::new();
     for _ in 0..10 {
         let produced = produce(&engine, "ten", vec![record("", "1"), record("", "2")]).await;
         let places: BTreeSet<_> =
             produced.records.iter().map(|placed| placed.as_ref().expect("stored").partition).collect();
         assert_eq!(places.len(), 1, "keyless records of one request go together");
-        turns.extend(places);
+        used_partitions.extend(places);
     }
-    assert_eq!(turns.len(), 10);
+    assert_eq!(used_partitions.len(), 10);
 }
 
 #[tokio::test]

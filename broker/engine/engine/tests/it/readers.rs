@@ -36,8 +36,8 @@ async fn every_partition_has_its_turn() {
         produce(&engine, "t", (0..3).map(|partition| to(partition, "x")).collect()).await;
     }
     let mut reader = reader(&engine, StartPosition::Earliest).await;
-    let turns: Vec<_> = [step(&mut reader, 1).await, step(&mut reader, 1).await, step(&mut reader, 1).await].concat();
-    assert_eq!(turns.iter().map(|(partition, _)| *partition).collect::<BTreeSet<_>>().len(), 3);
+    let steps: Vec<_> = [step(&mut reader, 1).await, step(&mut reader, 1).await, step(&mut reader, 1).await].concat();
+    assert_eq!(steps.iter().map(|(partition, _)| *partition).collect::<BTreeSet<_>>().len(), 3);
     let rest = step(&mut reader, 100).await;
     assert_eq!(rest.len(), 9, "one step takes from all partitions");
     assert!(step(&mut reader, 100).await.is_empty());

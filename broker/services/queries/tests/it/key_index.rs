@@ -49,8 +49,8 @@ fn changes(dice: &mut Dice, step: usize) -> Vec<(String, String)> {
 #[test]
 fn a_look_up_that_is_dropped_while_its_index_catches_up_loses_no_record() {
     on_one_node(async |node| {
-        for turns in 0..20 {
-            let topic = format!("t{turns}");
+        for yields in 0..20 {
+            let topic = format!("t{yields}");
             node.create_table(&topic, 1).await;
             // The index adds the second record in a job of the scheduler, because it also sweeps its entries.
             for key in ["a", "b"] {
@@ -58,9 +58,9 @@ fn a_look_up_that_is_dropped_while_its_index_catches_up_loses_no_record() {
                 tokio::select! {
                     biased;
                     _ = look_up(&node, &topic, key) => {}
-                    () = async { for _ in 0..turns { yield_now().await } } => {}
+                    () = async { for _ in 0..yields { yield_now().await } } => {}
                 }
-                assert_eq!(look_up(&node, &topic, key).await.as_deref(), Some("1"), "{key} after {turns} turns");
+                assert_eq!(look_up(&node, &topic, key).await.as_deref(), Some("1"), "{key} after {yields} yields");
             }
         }
     });

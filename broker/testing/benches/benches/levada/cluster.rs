@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use nodes::{IdempotencyKey, Nodes, Role};
 
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::measuring::{is_wanted, median, number, table};
 
 /// Descriptions and flags of `levada bench produce`.
@@ -24,23 +24,23 @@ const LOADS: [(&str, &str); 3] = [
 ];
 
 pub(crate) fn run() {
-    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let rounds = number("LEVADA_BENCH_TURNS", 3);
     let partitions = number("LEVADA_BENCH_PARTITIONS", 10_000);
     table::head();
     if is_wanted("alone") {
-        alone::measure(turns);
+        alone::measure(rounds);
     }
     if is_wanted("produce") {
-        produce(turns);
+        produce(rounds);
     }
     if is_wanted("failover") {
-        failover(turns);
+        failover(rounds);
     }
     if is_wanted("standby") {
-        standby::measure(number("LEVADA_BENCH_RECORDS", 1_000_000), turns);
+        standby::measure(number("LEVADA_BENCH_RECORDS", 1_000_000), rounds);
     }
     if is_wanted("idle") {
-        beside_idle(partitions, turns);
+        beside_idle(partitions, rounds);
     }
     if is_wanted("partitions") {
         many_partitions(partitions);
@@ -49,9 +49,9 @@ pub(crate) fn run() {
 
 /// `levada bench produce` sends idempotent requests to one node, so two thirds of them are for a leader on another
 /// node.
-fn produce(turns: u64) {
+fn produce(rounds: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(6));
-    let [three, one] = in_turns(&LOADS, turns, |(_, flags)| {
+    let [three, one] = measure_interleaved(&LOADS, rounds, |(_, flags)| {
         let line = format!("bench produce --acks all --seconds 2 {flags}");
         both.each_ref().map(|nodes| nodes.levada(&line)["records_per_second"].as_f64().expect("a rate"))
     });
@@ -64,31 +64,31 @@ fn produce(turns: u64) {
         ("at a follower", Role::Follower, IdempotencyKey::Omitted),
         ("at the leader, with an idempotency key", Role::Leader, IdempotencyKey::Sent),
     ] {
-        compare_p50(what, &both, turns, |nodes| nodes.request_p50_ms(role, key));
+        compare_p50(what, &both, rounds, |nodes| nodes.request_p50_ms(role, key));
     }
 }
 
 /// Followers fetch the idle partitions with the same calls as the one that gets the records.
-fn beside_idle(partitions: u64, turns: u64) {
+fn beside_idle(partitions: u64, rounds: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(partitions));
     let what = format!("at the leader, to one of {partitions} partitions");
-    compare_p50(&what, &both, turns, |nodes| nodes.request_p50_ms(Role::Leader, IdempotencyKey::Omitted));
+    compare_p50(&what, &both, rounds, |nodes| nodes.request_p50_ms(Role::Leader, IdempotencyKey::Omitted));
 }
 
-fn compare_p50(what: &str, both: &[Nodes; 2], turns: u64, measure_ms: impl Fn(&Nodes) -> f64) {
-    let [ms] = in_turns(both, turns, |nodes| [measure_ms(nodes)]);
+fn compare_p50(what: &str, both: &[Nodes; 2], rounds: u64, measure_ms: impl Fn(&Nodes) -> f64) {
+    let [ms] = measure_interleaved(both, rounds, |nodes| [measure_ms(nodes)]);
     let what = format!("three nodes against one, `acks=all`, 1 KiB, p50 of a request {what}");
     table::row(&what, &format!("{:.2} ms", ms[0]), &format!("{:.2} ms", ms[1]), ms[0].ratio_to(&ms[1]));
 }
 
-fn compare_rates(what: &str, ours: &Turns, theirs: &Turns) {
+fn compare_rates(what: &str, ours: &Samples, theirs: &Samples) {
     table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours.ratio_to(theirs));
 }
 
-fn failover(turns: u64) {
+fn failover(rounds: u64) {
     for (is_controller, role) in [(false, "a leader"), (true, "a leader that is also the controller")] {
         let what = format!("from kill -9 of {role} to the next acknowledgement");
-        let seconds: Vec<_> = (0..turns).map(|_| Nodes::start(3).with_topic(6).kill_leader(is_controller).1).collect();
+        let seconds: Vec<_> = (0..rounds).map(|_| Nodes::start(3).with_topic(6).kill_leader(is_controller).1).collect();
         let longest = seconds.iter().copied().fold(0.0, f64::max);
         table::figure(&what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)));
     }

@@ -30,7 +30,7 @@ pub(crate) fn run() {
     let setting = cases::Setting {
         dir: dir.path(),
         duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 1)),
-        turns: usize::try_from(number("LEVADA_BENCH_TURNS", 5)).expect("a small number"),
+        rounds: usize::try_from(number("LEVADA_BENCH_TURNS", 5)).expect("a small number"),
     };
     let all: [(&str, Case); 17] = [
         ("json-one", cases::json_one),

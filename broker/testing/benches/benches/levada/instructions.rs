@@ -12,7 +12,7 @@ use std::fs;
 
 use callgrind::CountedBroker;
 
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 use crate::measuring::{is_wanted, table, temporary_dir};
 
 const COUNTS_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/levada/instructions/counts.json");
@@ -52,7 +52,7 @@ pub(crate) fn run() {
             continue;
         };
         let ratio = count as f64 / committed as f64;
-        table::row(name, &count.to_string(), &format!("committed {committed}"), Turns::single(ratio));
+        table::row(name, &count.to_string(), &format!("committed {committed}"), Samples::single(ratio));
         if ratio > RATIO_MAX {
             risen.push(name);
         }

@@ -21,7 +21,7 @@ type Case = fn(Size);
 
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
-    pub(crate) turns: u64,
+    pub(crate) rounds: u64,
     pub(crate) seconds: u64,
     percent: u64,
 }
@@ -54,7 +54,7 @@ pub(crate) fn run() {
 impl Size {
     pub(crate) fn from_environment() -> Self {
         Self {
-            turns: number("LEVADA_BENCH_TURNS", 3),
+            rounds: number("LEVADA_BENCH_TURNS", 3),
             seconds: number("LEVADA_BENCH_SECONDS", 30),
             percent: number("LEVADA_BENCH_PERCENT", 100),
         }

@@ -7,8 +7,8 @@ pub(crate) mod load;
 pub(crate) mod orders;
 pub(crate) mod postgres;
 pub(crate) mod process;
+pub(crate) mod samples;
 pub(crate) mod table;
-pub(crate) mod turns;
 pub(crate) mod visits;
 
 use std::path::PathBuf;

@@ -20,7 +20,7 @@ pub(crate) fn run() {
     let setting = cases::Setting {
         dir: dir.path(),
         duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 1)),
-        turns: small(number("LEVADA_BENCH_TURNS", 5)),
+        rounds: small(number("LEVADA_BENCH_TURNS", 5)),
         records: small(number("LEVADA_BENCH_RECORDS", 1_000_000)),
     };
     let all: [(&str, Case); 5] = [

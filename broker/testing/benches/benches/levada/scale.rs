@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use crate::measuring::broker::Broker;
-use crate::measuring::turns::in_turns;
+use crate::measuring::samples::measure_interleaved;
 use crate::measuring::{number, table, temporary_dir};
 
 /// The small number of topics and of groups.
@@ -26,7 +26,7 @@ const IDLE: Duration = Duration::from_secs(30);
 #[expect(clippy::disallowed_methods, reason = "the brokers are idle while it sleeps")]
 pub(crate) fn run() {
     let count = number("LEVADA_BENCH_COUNT", 10_000);
-    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let rounds = number("LEVADA_BENCH_TURNS", 3);
     let dir = temporary_dir();
     let [few, topics, groups] = ["few", "topics", "groups"].map(|name| Broker::start(&dir.path().join(name), &[]));
     thread::scope(|scope| {
@@ -44,7 +44,7 @@ pub(crate) fn run() {
         ("a page of 50 groups", &of_groups, &groups, list_groups),
         ("the readers of one topic", &of_groups, &groups, list_readers),
     ] {
-        let [ms] = in_turns(&[many, &few], turns, |broker| [cpu_ms(broker, work)]);
+        let [ms] = measure_interleaved(&[many, &few], rounds, |broker| [cpu_ms(broker, work)]);
         let what = format!("CPU time, {beside} against {FEW}: {what}");
         table::row(&what, &format!("{:.2} ms", ms[0]), &format!("{:.2} ms", ms[1]), ms[0].ratio_to(&ms[1]));
     }

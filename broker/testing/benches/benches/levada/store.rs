@@ -13,13 +13,13 @@ mod s3;
 
 use crate::measuring::{is_wanted, number, table};
 
-/// It gets the number of turns.
+/// It gets the number of rounds.
 type Case = fn(u64);
 
 pub(crate) fn run() {
     let all: [(&str, Case); 6] = [
-        ("produce-fsync", |turns| beside::produce_latency("fsync", turns)),
-        ("produce-page-cache", |turns| beside::produce_latency("page-cache", turns)),
+        ("produce-fsync", |rounds| beside::produce_latency("fsync", rounds)),
+        ("produce-page-cache", |rounds| beside::produce_latency("page-cache", rounds)),
         ("read", cases::cold_reader),
         ("table", cases::table_rate),
         ("memory", |_| cases::peak_memory()),

@@ -26,7 +26,7 @@ use crate::measuring::{is_wanted, number, table, temporary_dir};
 type Case = fn(&Setting<'_>);
 
 pub(crate) fn run() {
-    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let rounds = number("LEVADA_BENCH_TURNS", 3);
     let records = number("LEVADA_BENCH_RECORDS", 1_000_000);
     let all: [(&str, Case); _] = [
         ("filter", cases::filter),
@@ -38,7 +38,7 @@ pub(crate) fn run() {
         ("trickle", trickle::measure),
         ("demo", cases::demo),
         ("restore", cases::restore),
-        ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
+        ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, rounds: 1, ..*setting })),
         ("tasks", cases::tasks),
         ("many", many::measure),
         ("stateful", modules::stateful),
@@ -63,7 +63,7 @@ pub(crate) fn run() {
     ];
     table::head();
     for (_, run) in all.into_iter().filter(|(name, _)| is_selected(name)) {
-        run(&Setting { dir: temporary_dir().path(), turns, records });
+        run(&Setting { dir: temporary_dir().path(), rounds, records });
     }
     state::measure(10 * records);
 }

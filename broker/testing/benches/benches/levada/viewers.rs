@@ -13,7 +13,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::measuring::{is_wanted, number, table};
 
-/// A measurement, with its number of turns.
+/// A measurement, with its number of rounds.
 type Case = fn(u64);
 
 /// The size of each record's value.
@@ -21,11 +21,11 @@ const RECORD_BYTES: usize = 200;
 
 pub(crate) fn run() {
     raise_file_limit();
-    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let rounds = number("LEVADA_BENCH_TURNS", 3);
     let all: [(&str, Case); 6] = [
         ("streams", event_streams::one_topic),
-        ("routed", |turns| event_streams::own_records(900, turns)),
-        ("routed-many", |turns| event_streams::own_records(10_000, turns)),
+        ("routed", |rounds| event_streams::own_records(900, rounds)),
+        ("routed-many", |rounds| event_streams::own_records(10_000, rounds)),
         ("shared", queries::one_aggregate),
         ("indexed", queries::own_rows),
         ("subscriptions", |_| queries::many_subscriptions(number("LEVADA_BENCH_SUBSCRIPTIONS", 100_000))),
@@ -33,7 +33,7 @@ pub(crate) fn run() {
     table::head();
     for (name, run) in all {
         if is_wanted(name) {
-            run(turns);
+            run(rounds);
         }
     }
 }

@@ -25,10 +25,10 @@ use crate::support::{Site, on_site};
 /// Later than the clock during the whole test.
 const FUTURE: Timestamp = Timestamp(START.0 + 1_800_000);
 
-/// Stores the same batch in `t` and `twin`, with random times before the start.
+/// Stores the same batch in `t` and `local`, with random times before the start.
 async fn write_twice(engine: &Engine, dice: &mut Dice, once: Idempotence) {
     let times: Vec<_> = (0..=dice.below(3)).map(|_| START.0 - dice.below(100) as i64).collect();
-    for topic in ["t", "twin"] {
+    for topic in ["t", "local"] {
         let records = times.iter().map(|time| ProduceRecord { timestamp: Some(Timestamp(*time)), ..to(0, &value(0)) });
         let request = ProduceRequest { once: once.clone(), ..request(records.collect()) };
         offsets(&engine.produce(&me(), &name(topic), request).await.expect("the request is taken"));
@@ -88,9 +88,9 @@ fn reads_and_lookups_equal_those_of_a_topic_without_a_tier() {
         let node = site.node(1);
         let mut dice = Dice::new(1);
         create(&node, "t", 1, &[("segment.bytes", json!(1_024)), ("local.retention.bytes", json!(1_500))]).await;
-        create(&node, "twin", 1, &[("remote.storage.enable", json!(false))]).await;
+        create(&node, "local", 1, &[("remote.storage.enable", json!(false))]).await;
         write_twice(&node, &mut dice, Idempotence::default()).await;
-        for topic in ["t", "twin"] {
+        for topic in ["t", "local"] {
             produce(&node, topic, vec![ProduceRecord { timestamp: Some(FUTURE), ..to(0, "future") }]).await;
         }
         write_transactions(&node, &mut dice).await;
@@ -100,25 +100,25 @@ fn reads_and_lookups_equal_those_of_a_topic_without_a_tier() {
         assert!(local_start < end - 2, "the last transaction is in objects and in the log");
         set_latency(&site, LATENCY);
 
-        assert_eq!(kafka_replay(&node, "t").await, kafka_replay(&node, "twin").await);
+        assert_eq!(kafka_replay(&node, "t").await, kafka_replay(&node, "local").await);
         let times = (START.0 - 100..START.0 + 2).step_by(7).map(Timestamp).chain([FUTURE, Timestamp(FUTURE.0 + 1)]);
         for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
             let starts =
                 (0..end).step_by(5).flat_map(|at| [StartPosition::Offset(Offset(at)), StartPosition::Tail(at)]);
             for from in starts.chain([StartPosition::Earliest]) {
-                let expected = replay(&node, "twin", from, isolation).await;
+                let expected = replay(&node, "local", from, isolation).await;
                 assert_eq!(replay(&node, "t", from, isolation).await, expected, "{from:?} {isolation:?}");
             }
             for query in
                 times.clone().map(OffsetQuery::Time).chain([OffsetQuery::LargestTimestamp, OffsetQuery::Earliest])
             {
-                let expected = node.find_offset(&me(), &address("twin", 0), query, isolation).await.expect("a lookup");
+                let expected = node.find_offset(&me(), &address("local", 0), query, isolation).await.expect("a lookup");
                 let found = node.find_offset(&me(), &address("t", 0), query, isolation).await.expect("a lookup");
                 assert_eq!(found, expected, "{query:?} {isolation:?}");
             }
         }
         let request = VolumeRequest { from: Some(Timestamp(START.0 - 100)), to: Some(FUTURE), buckets: 50 };
-        let expected = node.volume(&me(), &name("twin"), request).await.expect("a volume");
+        let expected = node.volume(&me(), &name("local"), request).await.expect("a volume");
         assert_eq!(node.volume(&me(), &name("t"), request).await.expect("a volume"), expected);
     });
 }

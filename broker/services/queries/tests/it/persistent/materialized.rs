@@ -226,8 +226,8 @@ fn a_number_and_its_text_in_a_key_of_json_stay_two_rows() {
         node.sql("CREATE TABLE t (id STRING PRIMARY KEY, j JSON)").await;
         let query = "SELECT j, COUNT(*) AS n FROM t GROUP BY j";
         node.sql(&format!("CREATE MATERIALIZED VIEW v AS {query}")).await;
-        // The twin stays when the other row leaves, and gets the plain key with its next change.
-        for (id, j, has_twin) in
+        // The second of two colliding rows stays when the first leaves, and gets the plain key with its next change.
+        for (id, j, has_collision) in
             [("a", json!(7), false), ("b", json!("7"), true), ("c", json!("7"), true), ("a", json!(null), true)]
                 .into_iter()
                 .chain([("d", json!("7"), false), ("e", json!(7), true), ("e", json!("x"), false)])
@@ -236,7 +236,7 @@ fn a_number_and_its_text_in_a_key_of_json_stay_two_rows() {
             let lines = node.sql("SELECT * FROM v ORDER BY j").await;
             let expected = node.rows(&format!("{query} ORDER BY j")).await;
             assert_eq!(rows_of(&lines), expected, "{id} {j}");
-            assert_eq!(warnings_of(&lines).concat().contains("may miss one of these rows"), has_twin, "{id} {j}");
+            assert_eq!(warnings_of(&lines).concat().contains("may miss one of these rows"), has_collision, "{id} {j}");
         }
         assert_eq!(keys(&node, "v").await, ["7", "x", "\u{FFFE}"]);
     });

@@ -330,7 +330,7 @@ async fn sorted_rows(node: &Node, query: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_function_gives_the_rows_of_its_built_in_twin_in_each_place() {
+fn a_function_gives_the_rows_of_its_built_in_equivalent_in_each_place() {
     simulate(1, async {
         let (cluster, _) = start().await;
         let node = cluster.node(1);

@@ -1,4 +1,4 @@
-//! A single node, in turns with an earlier build if `LEVADA_BENCH_BEFORE` names one.
+//! A single node, alternating with an earlier build if `LEVADA_BENCH_BEFORE` names one.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -12,7 +12,7 @@ use super::LOADS;
 use super::nodes::run_command;
 use crate::measuring::broker::Broker;
 use crate::measuring::process::program;
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::measuring::{table, temporary_dir};
 
 /// A build of the program, with its own data directory.
@@ -27,23 +27,23 @@ impl Build {
     }
 }
 
-pub(crate) fn measure(turns: u64) {
-    start("empty", 0, 5 * turns);
-    start("each with a record", 1_000, 5 * turns);
+pub(crate) fn measure(rounds: u64) {
+    start("empty", 0, 5 * rounds);
+    start("each with a record", 1_000, 5 * rounds);
     for durability in ["fsync", "page-cache"] {
-        produce(durability, turns);
+        produce(durability, rounds);
     }
 }
 
 /// Starts after a clean stop, with 1,000 partitions of which `filled` have a record. An empty partition has no files.
-fn start(what: &str, filled: u32, turns: u64) {
+fn start(what: &str, filled: u32, rounds: u64) {
     let builds = builds();
     for broker in builds.iter().map(Build::start) {
         broker.json(Method::POST, "/v1/topics", &json!({ "name": "bench", "partitions": 1_000 }));
         (0..filled).for_each(|partition| produce_one(&broker, partition));
         broker.server.stop();
     }
-    let [ready, stored, resident] = in_turns(&builds, turns, |build| {
+    let [ready, stored, resident] = measure_interleaved(&builds, rounds, |build| {
         let broker = build.start();
         let ready = Instant::now();
         produce_one(&broker, 0);
@@ -57,7 +57,7 @@ fn start(what: &str, filled: u32, turns: u64) {
     print("… resident memory then", &resident, "MiB");
 }
 
-fn produce(durability: &str, turns: u64) {
+fn produce(durability: &str, rounds: u64) {
     let builds = builds();
     let brokers: Vec<_> = builds.iter().map(Build::start).collect();
     for broker in &brokers {
@@ -66,7 +66,7 @@ fn produce(durability: &str, turns: u64) {
     }
     for (what, flags) in LOADS {
         let line = format!("bench produce --seconds 1 {flags}");
-        let [rates] = in_turns(&brokers, turns, |broker| {
+        let [rates] = measure_interleaved(&brokers, rounds, |broker| {
             [run_command(broker, &line)["records_per_second"].as_f64().expect("a rate") / 1e3]
         });
         print(&format!("one node, {durability}, 1 KiB, {what}"), &rates, "thousand records/s");
@@ -87,7 +87,7 @@ fn builds() -> Vec<Build> {
         .collect()
 }
 
-fn print(what: &str, builds: &[Turns], unit: &str) {
+fn print(what: &str, builds: &[Samples], unit: &str) {
     let now = format!("{:.1} {unit}", builds[0]);
     match builds.get(1) {
         Some(before) => table::row(what, &now, &format!("{before:.1} {unit}"), builds[0].ratio_to(before)),

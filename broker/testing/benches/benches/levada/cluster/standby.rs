@@ -16,11 +16,11 @@ const STANDBY_FROM_BYTES: u64 = 16 << 20;
 const KEYS_MIN: u64 = 300_000;
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-pub(crate) fn measure(keys: u64, turns: u64) {
+pub(crate) fn measure(keys: u64, rounds: u64) {
     let numbers: Vec<_> = (0..keys.max(KEYS_MIN)).collect();
     let keys = numbers.len();
     let bodies: Vec<_> = numbers.chunks(REQUEST_RECORDS).map(visits::batches).collect();
-    let seconds: Vec<_> = (0..turns).map(|_| kill_task(&mut with_standbys(&bodies, keys as u64))).collect();
+    let seconds: Vec<_> = (0..rounds).map(|_| kill_task(&mut with_standbys(&bodies, keys as u64))).collect();
     let longest = seconds.iter().copied().fold(0.0, f64::max);
     let what = format!("from kill -9 of the node of a count with {keys} keys to the next row, with a standby");
     table::figure(&what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)));

@@ -1,4 +1,4 @@
-//! The measurements. Each runs Levada and its baseline in turns, and prints one row.
+//! The measurements. Each runs Levada and its baseline alternately, and prints one row.
 
 use std::ops::Range;
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::{bare, disk, sockets};
 use crate::measuring::load::{self, Measurement, request};
 use crate::measuring::process::Server;
 use crate::measuring::table;
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
 pub(crate) const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.record-batch");
@@ -22,8 +22,8 @@ pub(crate) struct Setting<'a> {
     pub(crate) dir: &'a Path,
     /// How long each load runs.
     pub(crate) duration: Duration,
-    /// How often the two sides take turns; the median counts.
-    pub(crate) turns: usize,
+    /// The number of rounds. Each round runs both sides, and the median counts.
+    pub(crate) rounds: usize,
 }
 
 impl Setting<'_> {
@@ -87,24 +87,24 @@ fn exchange(server: &Server, bytes: &[u8]) -> (Vec<u8>, Range<usize>) {
     })
 }
 
-/// Runs two loads by turns. Returns `figure` of each side, their ratio, and the processor time of each side.
-pub(crate) fn by_turns(
+/// Runs two loads alternately. Returns `figure` of each side, their ratio, and the processor time of each side.
+pub(crate) fn compare_interleaved(
     setting: &Setting<'_>,
     mut ours: impl FnMut() -> Measurement,
     mut theirs: impl FnMut() -> Measurement,
     figure: impl Fn(&Measurement) -> f64,
-) -> (Turns, Turns, Turns, [Turns; 2]) {
-    compare(&(0..setting.turns).map(|_| [ours(), theirs()]).collect::<Vec<_>>(), figure)
+) -> (Samples, Samples, Samples, [Samples; 2]) {
+    compare(&(0..setting.rounds).map(|_| [ours(), theirs()]).collect::<Vec<_>>(), figure)
 }
 
-/// What [`by_turns`] returns for these turns.
+/// What [`compare_interleaved`] returns for these rounds.
 pub(crate) fn compare(
-    turns: &[[Measurement; 2]],
+    rounds: &[[Measurement; 2]],
     figure: impl Fn(&Measurement) -> f64,
-) -> (Turns, Turns, Turns, [Turns; 2]) {
-    let [ours, theirs] = [0, 1].map(|side| Turns::of(turns, |turn| figure(&turn[side])));
+) -> (Samples, Samples, Samples, [Samples; 2]) {
+    let [ours, theirs] = [0, 1].map(|side| Samples::of(rounds, |round| figure(&round[side])));
     let ratio = ours.ratio_to(&theirs);
-    (ours, theirs, ratio, [0, 1].map(|side| Turns::of(turns, |turn| turn[side].server_cpu_us)))
+    (ours, theirs, ratio, [0, 1].map(|side| Samples::of(rounds, |round| round[side].server_cpu_us)))
 }
 
 /// One JSON record a request into `page-cache`, and its latency one by one.
@@ -116,7 +116,7 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
     let ours = [request("POST", "/v1/topics/t/records", &[JSON], &body)];
     let theirs = [request("POST", "/json", &[JSON], &body)];
     for connections in [16, 64] {
-        let (a, b, ratio, cpu) = by_turns(
+        let (a, b, ratio, cpu) = compare_interleaved(
             setting,
             || load::run(&levada, &ours, connections, setting.duration),
             || load::run(&bare, &theirs, connections, setting.duration),
@@ -129,7 +129,7 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
             ratio,
         );
     }
-    let (a, b, ratio, _) = by_turns(
+    let (a, b, ratio, _) = compare_interleaved(
         setting,
         || load::run(&levada, &ours, 1, setting.duration),
         || load::run(&bare, &theirs, 1, setting.duration),
@@ -142,7 +142,7 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
         ratio,
     );
     let stored = [request("POST", "/stored-json", &[JSON], &body)];
-    let (a, b, ratio, cpu) = by_turns(
+    let (a, b, ratio, cpu) = compare_interleaved(
         setting,
         || load::run(&bare, &stored, 16, setting.duration),
         || load::run(&bare, &theirs, 16, setting.duration),
@@ -157,7 +157,7 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
 }
 
 /// A hundred JSON records a request: `page-cache` against two bare servers, and `fsync` against `page-cache` and plain
-/// writes with syncs. All take the same turns.
+/// writes with syncs. Each round runs all loads.
 pub(crate) fn json_hundred(setting: &Setting<'_>) {
     let levada = Server::levada(&setting.fresh("levada"));
     let bare = bare::start(&setting.fresh("bare"));
@@ -168,7 +168,7 @@ pub(crate) fn json_hundred(setting: &Setting<'_>) {
         let measured = load::run(server, &[request("POST", path, &[JSON], &body)], 16, setting.duration);
         measured.rate() * body.len() as f64 / 1e6
     };
-    let turns: Vec<_> = (0..setting.turns)
+    let rounds: Vec<_> = (0..setting.rounds)
         .map(|_| {
             let sync = run(&levada, "/v1/topics/sync/records");
             let plain = disk::plain_writes(setting.dir, body.len(), setting.duration) / 1e6;
@@ -181,7 +181,7 @@ pub(crate) fn json_hundred(setting: &Setting<'_>) {
             [sync, plain, parsed, stored, cache]
         })
         .collect();
-    let [sync, plain, parsed, stored, cache] = [0, 1, 2, 3, 4].map(|side| Turns::of(&turns, |turn| turn[side]));
+    let [sync, plain, parsed, stored, cache] = [0, 1, 2, 3, 4].map(|side| Samples::of(&rounds, |round| round[side]));
     for (durability, ours, baseline, theirs) in [
         ("page-cache", &cache, "bare server", &parsed),
         ("page-cache", &cache, "bare server that also appends each body to a file", &stored),
@@ -217,7 +217,7 @@ pub(crate) fn batches(setting: &Setting<'_>) {
     disk::fill(&bare_dir.join("out"), size);
     let bare = bare::start(&bare_dir);
     for connections in [1, 16] {
-        let (a, b, ratio, cpu) = by_turns(
+        let (a, b, ratio, cpu) = compare_interleaved(
             setting,
             || load::run(&levada, &[to("in")], connections, setting.duration),
             || load::run(&bare, &[request("POST", "/batches", &[BATCH], &body)], connections, setting.duration),
@@ -231,7 +231,7 @@ pub(crate) fn batches(setting: &Setting<'_>) {
         );
     }
     for connections in [1, 16] {
-        let (a, b, ratio, cpu) = by_turns(
+        let (a, b, ratio, cpu) = compare_interleaved(
             setting,
             || load::run(&levada, &out, connections, setting.duration),
             || load::run(&bare, &[request("GET", "/out", &[], b"")], connections, setting.duration),
@@ -256,17 +256,17 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
     let body = records_json(1);
     let to = |topic: &str| [request("POST", &format!("/v1/topics/{topic}/records"), &[JSON], &body)];
     let run = |topic: &str, connections| load::run(&levada, &to(topic), connections, setting.duration);
-    let turns: Vec<_> = (0..setting.turns)
+    let rounds: Vec<_> = (0..setting.rounds)
         .map(|_| {
             let floor = load::run(&bare, &[request("POST", "/json", &[JSON], &body)], 1, setting.duration);
             let sync_us = disk::sync_of_zeros_us(setting.dir, 1100, 1000);
             (sync_us, [floor, run("sync", 1), run("sync", 4), run("sync", 64), run("cache", 64)])
         })
         .collect();
-    let sync_us = Turns::of(&turns, |(sync_us, _)| *sync_us);
-    let [floor, p50] = [0, 1].map(|side| Turns::of(&turns, |(_, loads)| loads[side].percentile_us(50.0)));
-    let above = Turns::of(&turns, |(_, [floor, one, ..])| one.percentile_us(50.0) - floor.percentile_us(50.0));
-    let [one, four, many, cache] = [1, 2, 3, 4].map(|side| Turns::of(&turns, |(_, loads)| loads[side].rate()));
+    let sync_us = Samples::of(&rounds, |(sync_us, _)| *sync_us);
+    let [floor, p50] = [0, 1].map(|side| Samples::of(&rounds, |(_, loads)| loads[side].percentile_us(50.0)));
+    let above = Samples::of(&rounds, |(_, [floor, one, ..])| one.percentile_us(50.0) - floor.percentile_us(50.0));
+    let [one, four, many, cache] = [1, 2, 3, 4].map(|side| Samples::of(&rounds, |(_, loads)| loads[side].rate()));
     table::row(
         "fsync, one record a request, one connection: p50 less the request's floor",
         &format!("{above:.0} µs (p50 {p50:.0} µs, floor {floor:.0} µs)"),
@@ -293,11 +293,11 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
         })
         .collect();
     for connections in [64, 200] {
-        let turns: Vec<_> = (0..setting.turns)
+        let rounds: Vec<_> = (0..setting.rounds)
             .map(|_| [load::run(&levada, &targeted, connections, setting.duration), run("sync", connections)])
             .collect();
-        let (spread, together, ratio, _) = compare(&turns, Measurement::rate);
-        let [p50, p99] = [50.0, 99.0].map(|percent| Turns::of(&turns, |[spread, _]| spread.percentile_us(percent)));
+        let (spread, together, ratio, _) = compare(&rounds, Measurement::rate);
+        let [p50, p99] = [50.0, 99.0].map(|percent| Samples::of(&rounds, |[spread, _]| spread.percentile_us(percent)));
         table::row(
             &format!("fsync, one record a request, {connections} connections over as many partitions"),
             &format!("{spread:.0} requests/s, p50 {p50:.0} µs, p99 {p99:.0} µs"),
@@ -314,7 +314,7 @@ pub(crate) fn footprint(setting: &Setting<'_>) {
     table::figure("idle, empty: resident memory", &format!("{:.1} MiB", levada.resident_kib() as f64 / 1024.0));
     create(&levada, "thousand", 1000, "fsync");
     levada.stop();
-    let mut starts: Vec<_> = (0..setting.turns.max(5))
+    let mut starts: Vec<_> = (0..setting.rounds.max(5))
         .map(|_| {
             let levada = Server::levada(&dir);
             let seen = (levada.ready_seconds * 1e3, levada.resident_kib() as f64 / 1024.0);
@@ -400,14 +400,14 @@ pub(crate) fn ws_push(setting: &Setting<'_>) {
     let message = [sockets::one_message(&levada, "t")];
     let begin = sockets::begin("t", "earliest");
     for subscribers in [1, 10, 100] {
-        let turns: Vec<_> = (0..setting.turns)
+        let rounds: Vec<_> = (0..setting.rounds)
             .map(|_| {
                 let ours = sockets::push(&levada, "/v1/ws", &begin, subscribers, setting.duration);
                 [ours, sockets::push(&bare, "/ws", &message, subscribers, setting.duration)]
             })
             .collect();
-        let rates = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].megabytes_a_second));
-        let cpu = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].server_cpu_us));
+        let rates = [0, 1].map(|side| Samples::of(&rounds, |round| round[side].megabytes_a_second));
+        let cpu = [0, 1].map(|side| Samples::of(&rounds, |round| round[side].server_cpu_us));
         table::row(
             &format!("WebSocket push of 1 KiB records, {subscribers} subscribers"),
             &format!("{:.0} MB/s, {:.0} µs CPU a MB", rates[0], cpu[0]),

@@ -33,14 +33,14 @@ pub(crate) fn signed(setting: &Setting<'_>) {
     for (preset, sender) in [("github", Sender::GitHub), ("stripe", Sender::Stripe)] {
         let document = json!({ "topic": "t", "preset": preset, "secret": SECRET }).to_string();
         ask(&server, &request("PUT", &format!("/v1/inlets/{preset}"), &[JSON], document.as_bytes()));
-        let turns = (0..setting.turns).map(|_| {
+        let rounds = (0..setting.rounds).map(|_| {
             [sender, Sender::Values].map(|sender| {
                 let sources = (0..CONNECTIONS).map(|_| Box::new(sender) as Box<dyn RequestSource>);
                 load::run_sources(&server, sources.collect(), setting.duration)
             })
         });
         let what = format!("a signed delivery of 1 KiB, preset {preset}");
-        print_cpu_time(&what, "/values with an idempotency key", &turns.collect::<Vec<_>>());
+        print_cpu_time(&what, "/values with an idempotency key", &rounds.collect::<Vec<_>>());
     }
 }
 

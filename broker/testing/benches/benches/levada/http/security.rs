@@ -31,9 +31,9 @@ pub(crate) fn token(setting: &Setting<'_>) {
     let without = request("POST", RECORDS, &[JSON], &records_json(1));
     let measure = |secured: &Server, principals: &str| {
         let loads = [(secured, &*with), (&open, &*without)];
-        let turns = (0..setting.turns).map(|_| load::alternate(loads, CONNECTIONS, setting.duration));
+        let rounds = (0..setting.rounds).map(|_| load::alternate(loads, CONNECTIONS, setting.duration));
         let what = format!("one JSON record a request with a token, {principals}");
-        print_cpu_time(&what, "no login", &turns.collect::<Vec<_>>());
+        print_cpu_time(&what, "no login", &rounds.collect::<Vec<_>>());
     };
     post(&secured, &operator, "/v1/grants", &json!({ "grants": [grant(0)] }));
     measure(&secured, "one principal");
@@ -61,16 +61,16 @@ pub(crate) fn tls(setting: &Setting<'_>) {
             request("GET", "/v1/topics/t/partitions/0/records?max_bytes=524288", &[batches], b""),
         ),
     ] {
-        let turns = (0..setting.turns).map(|_| {
+        let rounds = (0..setting.rounds).map(|_| {
             let ours = load::run_over_tls(&server, &authority, &request, CONNECTIONS, setting.duration);
             [ours, load::run(&server, std::slice::from_ref(&request), CONNECTIONS, setting.duration)]
         });
-        print_cpu_time(&format!("{what} over TLS"), "plain", &turns.collect::<Vec<_>>());
+        print_cpu_time(&format!("{what} over TLS"), "plain", &rounds.collect::<Vec<_>>());
     }
 }
 
-pub(super) fn print_cpu_time(what: &str, against: &str, turns: &[[Measurement; 2]]) {
-    let (ours, theirs, ratio, _) = compare(turns, |measured| measured.server_cpu_us);
+pub(super) fn print_cpu_time(what: &str, against: &str, rounds: &[[Measurement; 2]]) {
+    let (ours, theirs, ratio, _) = compare(rounds, |measured| measured.server_cpu_us);
     table::row(&format!("{what}: CPU time"), &format!("{ours:.1} µs"), &format!("{against} {theirs:.1} µs"), ratio);
 }
 

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 
 use serde_json::{Value, json};
 
-use super::cases::{JSON, Setting, ask, by_turns, create};
+use super::cases::{JSON, Setting, ask, compare_interleaved, create};
 use super::disk;
 use crate::measuring::load::{self, Measurement, RequestSource, request};
 use crate::measuring::process::Server;
 use crate::measuring::table;
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 
 /// Bytes of a record's value, about.
 const VALUE_BYTES: usize = 1024;
@@ -172,7 +172,7 @@ pub(crate) fn produce(setting: &Setting<'_>) {
             let sources = (0..PRODUCERS).map(|number| new(&levada, number, RECORDS)).collect();
             load::run_sources(&levada, sources, setting.duration)
         };
-        let (a, b, ratio, cpu) = by_turns(
+        let (a, b, ratio, cpu) = compare_interleaved(
             setting,
             || each(source),
             || each(Idempotent::source),
@@ -191,7 +191,7 @@ pub(crate) fn produce(setting: &Setting<'_>) {
 pub(crate) fn commit(setting: &Setting<'_>) {
     let levada = Server::levada(&setting.fresh("levada"));
     create(&levada, "t", PARTITIONS, "fsync");
-    let turns: Vec<_> = (0..setting.turns)
+    let rounds: Vec<_> = (0..setting.rounds)
         .map(|_| {
             let one = vec![Transactional::source(&levada, 0, 1)];
             let measured = load::run_sources(&levada, one, setting.duration);
@@ -199,8 +199,8 @@ pub(crate) fn commit(setting: &Setting<'_>) {
         })
         .collect();
     for percent in [50_u32, 99] {
-        let commits = Turns::of(&turns, |(measured, _)| measured.percentile_us(f64::from(percent)));
-        let syncs = Turns::of(&turns, |(_, all)| all[(all.len() - 1) * percent as usize / 100]);
+        let commits = Samples::of(&rounds, |(measured, _)| measured.percentile_us(f64::from(percent)));
+        let syncs = Samples::of(&rounds, |(_, all)| all[(all.len() - 1) * percent as usize / 100]);
         table::row(
             &format!("commit of a transaction with one record, fsync, one producer: p{percent}"),
             &format!("{commits:.0} µs"),
@@ -226,7 +226,7 @@ pub(crate) fn execute(setting: &Setting<'_>) {
         let theirs: Vec<_> = (0..PARTITIONS)
             .map(|partition| request("POST", "/v1/topics/t/records", &[JSON], &records(count, partition)))
             .collect();
-        let (a, b, ratio, cpu) = by_turns(
+        let (a, b, ratio, cpu) = compare_interleaved(
             setting,
             || load::run(&levada, &ours, CONNECTIONS, setting.duration),
             || load::run(&levada, &theirs, CONNECTIONS, setting.duration),

@@ -8,7 +8,7 @@ use super::{Size, postgres};
 use crate::measuring::broker::Broker;
 use crate::measuring::latency::{Percentiles, print_comparison};
 use crate::measuring::table;
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::viewers::queries::{fill, print};
 
 /// A run pauses after a costly version, and the first one builds the indexes. A load begins so much later.
@@ -30,7 +30,7 @@ pub(super) fn many_customers(size: Size) {
     let what = format!("{} customers with five live tiles, {WRITES_A_SECOND} records/s", many.count);
     table::figure(&format!("{what}: most memory"), &format!("{} MiB", memory_kib >> 10));
     let theirs = format!("{POLLING} {their_cores:.2} cores");
-    table::row(&format!("{what}: CPU time"), &format!("{cores:.2} cores"), &theirs, Turns::single(cores / their_cores));
+    table::row(&format!("{what}: CPU time"), &format!("{cores:.2} cores"), &theirs, Samples::single(cores / their_cores));
     let what = format!("{what}: from a write to the page");
     let delays = [delays];
     print_comparison(&what, &delays, &format!("{} customers", few.count), &[of_few]);
@@ -43,16 +43,16 @@ pub(super) fn beside_polling(size: Size) {
     let shops = Shops { count, hits: 1_000 * count, orders: 100 * count, products: size.of(20_000) };
     let mut polled = Vec::new();
     let mut live = [(OrderKind::Table, "table", Vec::new()), (OrderKind::Stream, "stream", Vec::new())];
-    for _ in 0..size.turns {
+    for _ in 0..size.rounds {
         polled.push(postgres::measure(shops, size.seconds));
-        for (orders, _, turns) in &mut live {
+        for (orders, _, rounds) in &mut live {
             let (broker, _dir) = start_broker(shops, *orders);
-            turns.push(watch_dashboards(&broker, shops, size));
+            rounds.push(watch_dashboards(&broker, shops, size));
         }
     }
     let (their_cores, their_delays) = split(polled);
-    for (_, kind, turns) in live {
-        let (cores, delays) = split(turns);
+    for (_, kind, rounds) in live {
+        let (cores, delays) = split(rounds);
         let what =
             format!("{count} dashboards over {} hits, orders in a {kind}, {WRITES_A_SECOND} records/s", shops.hits);
         let theirs = format!("{POLLING} {their_cores:.2} cores");
@@ -64,7 +64,7 @@ pub(super) fn beside_polling(size: Size) {
 /// Whether one scan serves all customers.
 pub(super) fn opening(size: Size) {
     let shops = Shops { count: size.of(1_000), hits: size.of(1_000_000), ..Shops::default() };
-    let [cpu_ms] = in_turns(&[shops.count, 1], size.turns, |pages| {
+    let [cpu_ms] = measure_interleaved(&[shops.count, 1], size.rounds, |pages| {
         let (broker, _dir) = start_broker(shops, OrderKind::Table);
         let before = broker.server.cpu_seconds();
         let _pages = Pages::open_live(&broker, *pages, &[VISITORS]);
@@ -85,7 +85,7 @@ pub(super) fn sliding_count(size: Size) {
         "LIVE SELECT page, COUNT(*) AS n FROM hits WHERE ts > NOW() - INTERVAL '1' MINUTE GROUP BY page",
         "SELECT page, COUNT(*) AS n FROM hits GROUP BY page EMIT CHANGES",
     ];
-    let [cpu_ms, versions] = in_turns(&queries, size.turns, |sql| {
+    let [cpu_ms, versions] = measure_interleaved(&queries, size.rounds, |sql| {
         let (broker, _dir) = start_broker(shops, OrderKind::Table);
         let start_ms = now_ms() - 60_000;
         fill(&broker, "hits", 60 * rate, |n| record(shops, Source::Hits, n, start_ms + (n * 1_000 / rate) as i64));
@@ -106,7 +106,7 @@ pub(super) fn long_history(size: Size) {
     let count = size.of(1_000);
     // These hits are those of the last 15 minutes.
     let recent = 36 * count;
-    let [cpu_us] = in_turns(&[11 * recent, recent], size.turns, |hits| {
+    let [cpu_us] = measure_interleaved(&[11 * recent, recent], size.rounds, |hits| {
         let shops = Shops { count, hits: *hits, ..Shops::default() };
         let (broker, _dir) = start_broker(shops, OrderKind::Table);
         let pages = Pages::open_live(&broker, count, &[TOP_PAGES]);
@@ -146,6 +146,6 @@ fn settle() {
     ticks(Instant::now(), 1).nth(SETTLING_SECONDS);
 }
 
-fn split(turns: Vec<(f64, Percentiles)>) -> (Turns, Vec<Percentiles>) {
-    (Turns::of(&turns, |(cores, _)| *cores), turns.into_iter().map(|(_, delays)| delays).collect())
+fn split(rounds: Vec<(f64, Percentiles)>) -> (Samples, Vec<Percentiles>) {
+    (Samples::of(&rounds, |(cores, _)| *cores), rounds.into_iter().map(|(_, delays)| delays).collect())
 }

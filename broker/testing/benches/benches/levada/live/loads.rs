@@ -13,7 +13,7 @@ use super::pages::{Pages, create_topic};
 use super::shops::{WRITES_A_SECOND, ticks};
 use crate::measuring::broker::Broker;
 use crate::measuring::postgres::Postgres;
-use crate::measuring::turns::in_turns;
+use crate::measuring::samples::measure_interleaved;
 use crate::measuring::{table, temporary_dir};
 use crate::viewers::queries::fill;
 
@@ -46,7 +46,7 @@ pub(super) struct Table {
 
 /// Prints the ratio of two loads, and of the first one to PostgreSQL. `baseline` names the second one.
 pub(super) fn compare(what: &str, baseline: &str, loads: &[Load; 2], size: Size) {
-    let [ours, theirs] = in_turns(loads, size.turns, |load| [load.in_levada(size), load.in_postgres(size)]);
+    let [ours, theirs] = measure_interleaved(loads, size.rounds, |load| [load.in_levada(size), load.in_postgres(size)]);
     let what = format!("{what}: CPU time for a write and its results");
     let figure = format!("{:.0} µs", ours[0]);
     table::row(&what, &figure, &format!("{baseline} {:.0} µs", ours[1]), ours[0].ratio_to(&ours[1]));

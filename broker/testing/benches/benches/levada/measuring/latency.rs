@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 
 use super::broker::Broker;
 use super::table;
-use super::turns::Turns;
+use super::samples::Samples;
 
 /// Latencies in milliseconds.
 pub(crate) struct Percentiles {
@@ -30,8 +30,8 @@ impl std::fmt::Display for Percentiles {
 
 /// Prints the median of each percentile, so that one stall of the machine does not decide. The ratio is that of p99.
 pub(crate) fn print_comparison(what: &str, ours: &[Percentiles], baseline: &str, theirs: &[Percentiles]) {
-    let p99 = [ours, theirs].map(|turns| Turns::of(turns, |turn| turn.p99));
-    let p50 = [ours, theirs].map(|turns| Turns::of(turns, |turn| turn.p50));
+    let p99 = [ours, theirs].map(|rounds| Samples::of(rounds, |round| round.p99));
+    let p50 = [ours, theirs].map(|rounds| Samples::of(rounds, |round| round.p50));
     let [ours, theirs] = [0, 1].map(|side| format!("p50 {:.2} ms, p99 {:.2} ms", p50[side], p99[side]));
     table::row(what, &ours, &format!("{baseline} {theirs}"), p99[0].ratio_to(&p99[1]));
 }

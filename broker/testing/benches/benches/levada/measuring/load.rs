@@ -104,7 +104,7 @@ pub(crate) fn run_over_tls(
     measure(server, Some(authority), sources.collect(), duration)
 }
 
-/// Gives two servers the same load, in turns of one request for each connection. So the machine disturbs both alike,
+/// Gives two servers the same load, in rounds of one request for each connection. So the machine disturbs both alike,
 /// which shows differences of a few percent. Otherwise as [`run`].
 pub(crate) fn alternate(loads: [(&Server, &[u8]); 2], connections: usize, duration: Duration) -> [Measurement; 2] {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use super::turns::Turns;
+use super::samples::Samples;
 
 fn line(text: &str) {
     let mut out = std::io::stdout().lock();
@@ -11,12 +11,12 @@ fn line(text: &str) {
 
 /// Prints the head of the table.
 pub(crate) fn head() {
-    line("| what | Levada | against | ratio | lowest to highest turn |");
+    line("| what | Levada | against | ratio | lowest to highest round |");
     line("|---|---|---|---|---|");
 }
 
-/// Prints a comparison. Its figure is the median of the ratios of all turns.
-pub(crate) fn row(what: &str, ours: &str, theirs: &str, ratio: Turns) {
+/// Prints a comparison. Its figure is the median of the ratios of all rounds.
+pub(crate) fn row(what: &str, ours: &str, theirs: &str, ratio: Samples) {
     line(&format!("| {what} | {ours} | {theirs} | {ratio:.2} | {} |", ratio.spread(2)));
 }
 

@@ -1,4 +1,4 @@
-//! The measurements of mirrors. Each turn has a new database and a new broker.
+//! The measurements of mirrors. Each round has a new database and a new broker.
 
 use std::time::Instant;
 
@@ -13,7 +13,7 @@ use crate::measuring::broker::Broker;
 use crate::measuring::latency::{Percentiles, print_comparison, to_ms};
 use crate::measuring::process::cpu_seconds_of;
 use crate::measuring::table;
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 
 /// Its fourth table has no key.
 const PGBENCH_TABLES: &str = "pgbench_accounts, pgbench_tellers, pgbench_branches";
@@ -40,7 +40,7 @@ enum Writer {
 }
 
 pub(super) fn changes(size: Size) {
-    let [ours, theirs] = in_turns(&[()], size.turns, |()| {
+    let [ours, theirs] = measure_interleaved(&[()], size.rounds, |()| {
         let mut set_up = SetUp::start();
         set_up.pgbench(&["--initialize", "--quiet"]);
         set_up.mirror(PGBENCH_TABLES);
@@ -59,7 +59,7 @@ pub(super) fn changes(size: Size) {
 /// The first update includes the build of the key index.
 pub(super) fn large_values(size: Size) {
     let rows = size.of(30_000);
-    let [in_order, shuffled, changed] = in_turns(&[()], size.turns, |()| {
+    let [in_order, shuffled, changed] = measure_interleaved(&[()], size.rounds, |()| {
         let mut set_up = SetUp::start();
         let body = "repeat(md5(id::text), 96)";
         set_up
@@ -88,7 +88,7 @@ pub(super) fn large_values(size: Size) {
 
 pub(super) fn copies(size: Size) {
     let rows = size.of(1_000_000);
-    let [first, again, theirs] = in_turns(&[()], size.turns, |()| {
+    let [first, again, theirs] = measure_interleaved(&[()], size.rounds, |()| {
         let mut set_up = SetUp::start();
         set_up.application.run(&format!("{ACCOUNTS}; {}; VACUUM ANALYZE", insert_accounts(rows)));
         let backend = set_up.number("SELECT pg_backend_pid()");
@@ -106,7 +106,7 @@ pub(super) fn copies(size: Size) {
 
 /// Both times begin with the application's statement.
 pub(super) fn latency(size: Size) {
-    let turns = (0..size.turns).map(|_| {
+    let rounds = (0..size.rounds).map(|_| {
         let mut set_up = SetUp::start();
         set_up.application.run(&format!("{ACCOUNTS}; {}", insert_accounts(1)));
         set_up.broker.json(Method::POST, "/v1/topics", &json!({ "name": "balances", "partitions": 1 }));
@@ -126,14 +126,14 @@ pub(super) fn latency(size: Size) {
         });
         (ours, theirs)
     });
-    let (ours, theirs): (Vec<_>, Vec<_>) = turns.unzip();
+    let (ours, theirs): (Vec<_>, Vec<_>) = rounds.unzip();
     let baseline = "pg_recvlogical and a transaction over HTTP";
     print_comparison("from a commit in PostgreSQL to a quiet page", &ours, baseline, &theirs);
 }
 
 pub(super) fn memory(size: Size) {
     let rows = size.of(2_000_000);
-    let [followed, copied] = in_turns(&[rows, rows / 10], size.turns, |rows| {
+    let [followed, copied] = measure_interleaved(&[rows, rows / 10], size.rounds, |rows| {
         let mut following = SetUp::start();
         following.application.run(ACCOUNTS);
         following.mirror("accounts");
@@ -155,7 +155,7 @@ pub(super) fn memory(size: Size) {
 
 /// Each transaction changes an order and its item in each shop.
 pub(super) fn live_join(size: Size) {
-    let [cpu_us] = in_turns(&[Writer::Mirror, Writer::Http], size.turns, |writer| {
+    let [cpu_us] = measure_interleaved(&[Writer::Mirror, Writer::Http], size.rounds, |writer| {
         let mut set_up = SetUp::start();
         if *writer == Writer::Mirror {
             set_up.application.run(SHOP_TABLES);
@@ -226,6 +226,6 @@ fn time_commits(set_up: &mut SetUp, size: Size, deliver: &mut dyn FnMut(&Broker)
     Percentiles::of(times_ms.skip(1).collect())
 }
 
-fn print(what: &str, ours: &Turns, baseline: &str, theirs: &Turns, unit: &str) {
+fn print(what: &str, ours: &Samples, baseline: &str, theirs: &Samples, unit: &str) {
     table::row(what, &format!("{ours:.1} {unit}"), &format!("{baseline} {theirs:.1} {unit}"), ours.ratio_to(theirs));
 }

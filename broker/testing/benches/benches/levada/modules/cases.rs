@@ -1,4 +1,4 @@
-//! The measurements: each runs both sides by turns in one run, and prints one row.
+//! The measurements: each runs both sides alternately, and prints one row.
 
 use std::hint::black_box;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::records;
 use crate::measuring::broker::Broker;
 use crate::measuring::load::{self, Measurement};
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 use crate::measuring::{median, table, thread_cpu_ns};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -28,8 +28,8 @@ pub(crate) struct Setting<'a> {
     pub(crate) dir: &'a Path,
     /// How long each load runs.
     pub(crate) duration: Duration,
-    /// How often the two sides take turns; the median counts.
-    pub(crate) turns: usize,
+    /// The number of rounds. Each round runs both sides, and the median counts.
+    pub(crate) rounds: usize,
     /// How many records go from topic to topic.
     pub(crate) records: usize,
 }
@@ -63,9 +63,9 @@ pub(crate) fn partitioner(setting: &Setting<'_>) {
         create(&broker, &ours, PARTITIONS, json!({ "durability": durability, "partitioner": "module:keys" }));
         for connections in [1, 16] {
             let run = |topic: &str| load::run(&broker.server, &request(topic), connections, setting.duration);
-            let turns: Vec<_> = (0..setting.turns).map(|_| [run(&ours), run(&theirs)]).collect();
-            let rates = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].rate() * 100.0));
-            let cpu = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].server_cpu_us));
+            let rounds: Vec<_> = (0..setting.rounds).map(|_| [run(&ours), run(&theirs)]).collect();
+            let rates = [0, 1].map(|side| Samples::of(&rounds, |round| round[side].rate() * 100.0));
+            let cpu = [0, 1].map(|side| Samples::of(&rounds, |round| round[side].server_cpu_us));
             table::row(
                 &format!(
                     "100 JSON records of 100 B a request, placed by a module, {durability}, {connections} connections"
@@ -96,15 +96,15 @@ pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
         values.len() as f64 / (thread_cpu_ns() - began) * 1e9
     };
     for guarantee in ["exactly-once", "at-least-once"] {
-        let mut turns: Vec<(Throughput, f64)> = Vec::new();
-        for turn in 0..setting.turns {
-            let sink = format!("{guarantee}-{turn}");
+        let mut rounds: Vec<(Throughput, f64)> = Vec::new();
+        for round in 0..setting.rounds {
+            let sink = format!("{guarantee}-{round}");
             create(&broker, &sink, 1, json!({ "durability": "page-cache" }));
-            turns.push((carry(&broker, guarantee, &sink, (values.len(), passing)), native()));
+            rounds.push((carry(&broker, guarantee, &sink, (values.len(), passing)), native()));
         }
-        let cpu = Turns::of(&turns, |(carried, _)| carried.a_cpu_second);
-        let wall = Turns::of(&turns, |(carried, _)| carried.a_second);
-        let native = Turns::of(&turns, |(_, native)| *native);
+        let cpu = Samples::of(&rounds, |(carried, _)| carried.a_cpu_second);
+        let wall = Samples::of(&rounds, |(carried, _)| carried.a_second);
+        let native = Samples::of(&rounds, |(_, native)| *native);
         table::row(
             &format!("JSON filter from topic to topic, 100 B, {guarantee}, one partition, records per second of CPU"),
             &format!("{cpu:.0}/s ({wall:.0}/s of wall time)"),
@@ -154,10 +154,10 @@ pub(crate) fn upload(setting: &Setting<'_>) {
     broker.json(Method::POST, "/v1/topics/in/records", &json!({ "records": [{ "value": { "n": 1 } }] }));
     let mut seconds = Vec::new();
     let mut of_upload = Vec::new();
-    for turn in 0..setting.turns {
-        let name = format!("m{turn}");
+    for round in 0..setting.rounds {
+        let name = format!("m{round}");
         create(&broker, &name, 1, json!({}));
-        let wasm = marked(EVERYTHING, u32::try_from(turn).expect("few"));
+        let wasm = marked(EVERYTHING, u32::try_from(round).expect("few"));
         let began = Instant::now();
         broker.module(&name, &wasm);
         of_upload.push(began.elapsed().as_secs_f64());
@@ -188,8 +188,8 @@ pub(crate) fn start(setting: &Setting<'_>) {
     }
     broker.server.stop();
     Broker::start(&without, &[]).server.stop();
-    let turns: Vec<_> = (0..setting.turns.max(5)).map(|_| [start_time_ms(&with), start_time_ms(&without)]).collect();
-    let [a, b] = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side]));
+    let rounds: Vec<_> = (0..setting.rounds.max(5)).map(|_| [start_time_ms(&with), start_time_ms(&without)]).collect();
+    let [a, b] = [0, 1].map(|side| Samples::of(&rounds, |round| round[side]));
     table::row(
         &format!("start to readyz with {MODULES} known modules of {} KiB", EVERYTHING.len() / 1024),
         &format!("{a:.1} ms"),
@@ -216,13 +216,13 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
         create(&broker, &calm, 1, json!({ "durability": durability }));
         let request = [load::request("POST", &format!("/v1/topics/{calm}/records"), &[JSON], &body)];
         let run = || load::run(&broker.server, &request, 4, setting.duration);
-        let turns = (0..setting.turns).map(|_| (beside(&broker, &body, run), run()));
-        let ((ours, refused), alone): ((Vec<_>, Vec<_>), Vec<_>) = turns.collect();
-        let p50 = [&ours, &alone].map(|turns| Turns::of(turns, |turn| turn.percentile_us(50.0)));
+        let rounds = (0..setting.rounds).map(|_| (beside(&broker, &body, run), run()));
+        let ((ours, refused), alone): ((Vec<_>, Vec<_>), Vec<_>) = rounds.collect();
+        let p50 = [&ours, &alone].map(|rounds| Samples::of(rounds, |round| round.percentile_us(50.0)));
         table::row(
             &format!(
                 "one record a request, 4 connections, {durability}, beside 8 producers of a topic whose validator never ends ({:.0} of their requests refused)",
-                Turns::of(&refused, |count| *count as f64)
+                Samples::of(&refused, |count| *count as f64)
             ),
             &latency_text(&ours),
             &format!("alone {}", latency_text(&alone)),
@@ -231,9 +231,9 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
     }
 }
 
-fn latency_text(turns: &[Measurement]) -> String {
-    let [p50, p99] = [50.0, 99.0].map(|percent| Turns::of(turns, |turn| turn.percentile_us(percent)));
-    format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {:.0} requests/s", Turns::of(turns, Measurement::rate))
+fn latency_text(rounds: &[Measurement]) -> String {
+    let [p50, p99] = [50.0, 99.0].map(|percent| Samples::of(rounds, |round| round.percentile_us(percent)));
+    format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {:.0} requests/s", Samples::of(rounds, Measurement::rate))
 }
 
 /// Runs a load beside producers whose module never ends; how many of their requests were answered meanwhile.

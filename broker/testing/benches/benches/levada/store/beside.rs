@@ -17,33 +17,33 @@ use super::reader::Reader;
 use crate::measuring::latency::{Percentiles, connect, print_comparison, produce, to_ms};
 
 /// The bulk load fills two objects in this time.
-const TURN: Duration = Duration::from_millis(6_500);
+const ROUND_DURATION: Duration = Duration::from_millis(6_500);
 /// The time between two single records, two batches of 100 KiB, and two reads of 1 MiB. The last is no multiple of the
 /// others, because independent clients do not send at the same time.
 const RECORD_PERIOD: Duration = Duration::from_millis(4);
 const BULK_PERIOD: Duration = Duration::from_millis(5);
 const READ_PERIOD: Duration = Duration::from_micros(19_700);
 
-/// One of the two brokers, with what all its turns have measured.
+/// One of the two brokers, with what all its rounds have measured.
 struct Subject {
     node: Node,
     replay: Option<Reader>,
-    turns: Vec<Percentiles>,
+    rounds: Vec<Percentiles>,
 }
 
-pub(crate) fn produce_latency(durability: &str, turns: u64) {
+pub(crate) fn produce_latency(durability: &str, rounds: u64) {
     let sites = [Site::with_store(), Site::without_store()];
     sites[0].make_cold_topic(COLD_RECORDS);
     sites[0].s3.as_ref().expect("it has a store").drop_new_records();
     let mut subjects = sites.each_ref().map(|site| Subject::start(site, durability));
     let before = sites[0].traffic();
-    for _ in 0..turns {
-        without_halts(|| subjects.iter_mut().for_each(Subject::take_turn));
+    for _ in 0..rounds {
+        without_halts(|| subjects.iter_mut().for_each(Subject::run_round));
     }
     let after = sites[0].traffic();
-    let seconds = turns as f64 * TURN.as_secs_f64();
+    let seconds = rounds as f64 * ROUND_DURATION.as_secs_f64();
     let [uploads, replay] = [0, 1].map(|way| (after[way] - before[way]) as f64 / 1e6 / seconds);
-    let [with, without] = subjects.map(|subject| subject.turns);
+    let [with, without] = subjects.map(|subject| subject.rounds);
     let what =
         format!("produce, {durability}, beside uploads of {uploads:.0} MB/s and a cold replay of {replay:.0} MB/s");
     print_comparison(&what, &with, "without a store", &without);
@@ -55,14 +55,14 @@ impl Subject {
         for topic in ["single", "bulk"] {
             node.create(topic, 1, json!({ "durability": durability }));
         }
-        // With a half object pending, no upload begins at the end of a turn.
+        // With a half object pending, no upload begins at the end of a round.
         node.fill("bulk", 0, 32_000);
         let replay = site.s3.as_ref().map(|_| Reader::new(&node, "cold", 0, BATCHES));
-        Self { node, replay, turns: Vec::new() }
+        Self { node, replay, rounds: Vec::new() }
     }
 
-    fn take_turn(&mut self) {
-        let Self { node, replay, turns } = self;
+    fn run_round(&mut self) {
+        let Self { node, replay, rounds } = self;
         let (runtime, client) = connect(&node.0);
         let batch = random_batches(BATCH_RECORDS);
         let requests = thread::scope(|scope| {
@@ -75,8 +75,8 @@ impl Subject {
             }
             runtime.block_on(produce(&client, "single", steps(RECORD_PERIOD).into(), RECORD_PERIOD))
         });
-        turns.push(Percentiles::of(requests.into_iter().map(|(_, took)| to_ms(took)).collect()));
-        // An upload must not run in the turn of the other broker.
+        rounds.push(Percentiles::of(requests.into_iter().map(|(_, took)| to_ms(took)).collect()));
+        // An upload must not run while the other broker is measured.
         node.wait_for("bulk", |topic| {
             topic["partitions"][0]["tier"]["pending_bytes"]
                 .as_u64()
@@ -85,7 +85,7 @@ impl Subject {
     }
 }
 
-/// Calls `step` once in each period of a turn.
+/// Calls `step` once in each period of a round.
 fn repeat(period: Duration, mut step: impl FnMut()) {
     let begun = Instant::now();
     for number in 0..steps(period) {
@@ -95,5 +95,5 @@ fn repeat(period: Duration, mut step: impl FnMut()) {
 }
 
 fn steps(period: Duration) -> u32 {
-    TURN.div_duration_f64(period) as u32
+    ROUND_DURATION.div_duration_f64(period) as u32
 }

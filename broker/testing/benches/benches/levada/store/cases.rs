@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::node::{BATCHES, Node, QUICK_MAINTENANCE, Site};
 use super::reader::Reader;
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::measuring::{median, orders, table};
 
 /// More than the cache has, so that a reader who begins again finds nothing there.
@@ -25,12 +25,12 @@ const LARGE_TOPICS: [&str; 4] = ["a", "b", "c", "d"];
 const LARGE_PARTITION_RECORDS: u64 = 68_000;
 
 /// From the first request to the last record, each time after a start.
-pub(crate) fn cold_reader(turns: u64) {
+pub(crate) fn cold_reader(rounds: u64) {
     let site = Site::with_store();
     site.make_cold_topic(COLD_RECORDS);
     let formats = [("record batches", BATCHES), ("NDJSON", "application/x-ndjson")];
     let megabytes = (COLD_RECORDS * 1024) as f64 / 1e6;
-    let [rates, cpu_rates] = in_turns(&formats, turns, |(_, media_type)| {
+    let [rates, cpu_rates] = measure_interleaved(&formats, rounds, |(_, media_type)| {
         let node = site.start(&[]);
         let reader = Reader::new(&node, "cold", 0, media_type);
         let seconds = measure_seconds(&node, || reader.read_all(COLD_RECORDS));
@@ -43,7 +43,7 @@ pub(crate) fn cold_reader(turns: u64) {
 }
 
 /// From the setting until the table has committed all records of four partitions.
-pub(crate) fn table_rate(turns: u64) {
+pub(crate) fn table_rate(rounds: u64) {
     let site = Site::with_store();
     let node = site.start(&[]);
     node.create("orders", 4, json!({ "remote.storage.enable": false }));
@@ -54,7 +54,7 @@ pub(crate) fn table_rate(turns: u64) {
     let text = json!({ "type": "string" });
     let time = json!({ "type": "string", "format": "date-time" });
     let columns = json!({ "id": text, "customer": text, "shop": text, "time": time, "amount": { "type": "integer" } });
-    let [rate, cpu_rate] = in_turns(&[()], turns, |()| {
+    let [rate, cpu_rate] = measure_interleaved(&[()], rounds, |()| {
         let seconds = measure_seconds(&node, || {
             node.alter("orders", &json!({ "iceberg.enable": true, "iceberg.schema": { "properties": columns } }));
             wait_for_rows(&node, "orders", TABLE_RECORDS);
@@ -94,11 +94,11 @@ pub(crate) fn peak_memory() {
 }
 
 /// Backups after a new record in each partition, and starts with the rows that these leave.
-pub(crate) fn many_partitions(turns: u64) {
+pub(crate) fn many_partitions(rounds: u64) {
     let sites = [Site::with_store(), Site::without_store()];
     let nodes = sites.each_ref().map(|site| site.start(&[]));
     nodes.iter().for_each(|node| node.create("bench", MANY_PARTITIONS, json!({})));
-    let seconds = (0..turns).map(|_| {
+    let seconds = (0..rounds).map(|_| {
         nodes.iter().for_each(|node| produce_to_first(node, MANY_PARTITIONS));
         let begun = Instant::now();
         let backup = nodes[0].0.ask(Method::POST, "/v1/store/backups?wait_ms=300000", "", Vec::new());
@@ -107,7 +107,7 @@ pub(crate) fn many_partitions(turns: u64) {
     });
     table::figure("a backup of 1,000 partitions with new records", &format!("{:.1} s", median(seconds.collect())));
     nodes.into_iter().for_each(Node::stop);
-    let times = in_turns(&sites, 5 * turns, |site| {
+    let times = measure_interleaved(&sites, 5 * rounds, |site| {
         let node = site.start(&[]);
         let ready = Instant::now();
         produce_to_first(&node, 1);
@@ -143,7 +143,7 @@ fn measure_peak(site: &Site, what: &str, budget_bytes: usize, work: &dyn Fn(&Nod
     let budget_mib = budget_bytes >> 20;
     let what = format!("peak memory above idle, {what}");
     let budget = format!("budget {budget_mib} MiB");
-    table::row(&what, &format!("{peak_mib} MiB"), &budget, Turns::single(peak_mib as f64 / budget_mib as f64));
+    table::row(&what, &format!("{peak_mib} MiB"), &budget, Samples::single(peak_mib as f64 / budget_mib as f64));
     node.stop();
 }
 

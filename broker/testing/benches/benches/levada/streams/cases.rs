@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::measuring::broker::Broker;
 use crate::measuring::orders::{self, Count, KeyField};
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::measuring::{median, table, thread_cpu_ns};
 
 pub(crate) const PROCESSOR: &str = "/v1/processors/p";
@@ -27,7 +27,7 @@ pub(crate) struct Setting<'a> {
     /// An empty directory on the disk under test.
     pub(crate) dir: &'a Path,
     /// How often a rate is measured; the median counts.
-    pub(crate) turns: u64,
+    pub(crate) rounds: u64,
     /// The number of input records.
     pub(crate) records: u64,
 }
@@ -37,7 +37,7 @@ pub(crate) struct Loaded {
     pub(crate) broker: Broker,
     pub(crate) values: Vec<String>,
     partitions: u32,
-    pub(crate) turns: u64,
+    pub(crate) rounds: u64,
 }
 
 /// A processor, and the plain loop that does the same work.
@@ -52,8 +52,8 @@ type PlainLoop<'a> = Box<dyn Fn(&[String]) -> u64 + 'a>;
 
 /// Records for each second of the broker's CPU time, and of wall time.
 pub(super) struct Rates {
-    cpu: Turns,
-    wall: Turns,
+    cpu: Samples,
+    wall: Samples,
 }
 
 /// A filter that passes half of the records, without and with event time from the value.
@@ -114,7 +114,7 @@ pub(crate) fn single(setting: &Setting<'_>) {
     put(&broker, counting(TUMBLING));
     let mut next = 0;
     let mut measured = [const { Vec::new() }; 3];
-    for round in 0..=3 * setting.turns {
+    for round in 0..=3 * setting.rounds {
         let before = syncs(&broker);
         let begun = Instant::now();
         store(&broker, &orders::values(2 * round..2 * round + 1));
@@ -141,7 +141,7 @@ pub(crate) fn single(setting: &Setting<'_>) {
 #[expect(clippy::disallowed_methods, reason = "the demo runs alone while the bench sleeps")]
 pub(crate) fn demo(setting: &Setting<'_>) {
     const PROCESSORS: usize = 5;
-    const TURN: Duration = Duration::from_secs(10);
+    const ROUND_DURATION: Duration = Duration::from_secs(10);
     // The demo would listen on Kafka's usual port.
     let broker = Broker::start(setting.dir, &["--demo", "--kafka-listen=127.0.0.1:0"]);
     let begun = Instant::now();
@@ -149,10 +149,10 @@ pub(crate) fn demo(setting: &Setting<'_>) {
         assert!(begun.elapsed() < WAIT_MAX, "the demo is stuck: {}", broker.get("/v1/processors"));
         thread::sleep(Duration::from_millis(130));
     }
-    let [rates] = in_turns(&[broker], setting.turns, |broker| {
+    let [rates] = measure_interleaved(&[broker], setting.rounds, |broker| {
         let before = syncs(broker);
         let begun = Instant::now();
-        thread::sleep(TURN);
+        thread::sleep(ROUND_DURATION);
         [(syncs(broker) - before) / begun.elapsed().as_secs_f64()]
     });
     table::figure("syncs of the idle demo", &format!("{:.1} a second ({})", rates[0], rates[0].spread(1)));
@@ -200,7 +200,7 @@ pub(crate) fn restore(setting: &Setting<'_>) {
     wait_for(&broker, "records_in", setting.records);
     let mut wall = Vec::new();
     let mut cpu = Vec::new();
-    for _ in 0..setting.turns {
+    for _ in 0..setting.rounds {
         broker.server.kill();
         let begun = Instant::now();
         broker = start(setting.dir);
@@ -221,7 +221,7 @@ pub(crate) fn tasks(setting: &Setting<'_>) {
         let mut document = counting(TUMBLING);
         document["group_by"] = json!("key");
         let what = format!("tumbling count by key, number of tasks {partitions}, with their creation");
-        Loaded { turns: 1, ..loaded }.measure([Workload::new(&what, document, |values| TUMBLING.fold(values))]);
+        Loaded { rounds: 1, ..loaded }.measure([Workload::new(&what, document, |values| TUMBLING.fold(values))]);
     }
 }
 
@@ -231,7 +231,7 @@ impl Loaded {
         let values = orders::values(0..setting.records);
         create(&broker, "in", 1);
         store(&broker, &values);
-        Self { broker, values, partitions: 1, turns: setting.turns }
+        Self { broker, values, partitions: 1, rounds: setting.rounds }
     }
 
     /// With each order in the partition of its customer.
@@ -242,12 +242,12 @@ impl Loaded {
         for values in values.chunks(REQUEST_RECORDS) {
             broker.ask(Method::POST, "/v1/topics/in/records", "application/json", orders::keyed(values));
         }
-        Self { broker, values, partitions, turns: setting.turns }
+        Self { broker, values, partitions, rounds: setting.rounds }
     }
 
-    /// Runs all processors and their plain loops by turns, and prints a row for each processor.
+    /// Runs all processors and their plain loops alternately, and prints a row for each processor.
     pub(super) fn measure<const N: usize>(&self, workloads: [Workload<'_>; N]) -> [Rates; N] {
-        let [cpu, wall, looped] = in_turns(&workloads, self.turns, |workload| self.take_turn(workload));
+        let [cpu, wall, looped] = measure_interleaved(&workloads, self.rounds, |workload| self.measure_once(workload));
         std::array::from_fn(|index| {
             let [cpu, wall, looped] = [&cpu[index], &wall[index], &looped[index]];
             let ours = format!("{cpu:.0}/s ({wall:.0}/s of wall time)");
@@ -257,7 +257,7 @@ impl Loaded {
     }
 
     /// Returns the processor's rates for CPU time and for wall time, and the rate of the loop.
-    fn take_turn(&self, Workload { what, document, count_rows }: &Workload<'_>) -> [f64; 3] {
+    fn measure_once(&self, Workload { what, document, count_rows }: &Workload<'_>) -> [f64; 3] {
         let Self { broker, values, .. } = self;
         let begun_ns = thread_cpu_ns();
         let rows = count_rows(values);

@@ -14,7 +14,7 @@ use super::cases::{
 };
 use crate::measuring::broker::Broker;
 use crate::measuring::process::program;
-use crate::measuring::turns::in_turns;
+use crate::measuring::samples::measure_interleaved;
 use crate::measuring::{orders, table, temporary_dir};
 
 /// About one gap in 400 between the orders of a customer is this long.
@@ -105,7 +105,7 @@ pub(super) fn stateful(setting: &Setting<'_>) {
 /// `silence-alert` with a state far beyond memory: records that move the timer of every third key, against the first
 /// records of the keys.
 pub(super) fn timers(setting: &Setting<'_>) {
-    let [first, moved] = in_turns(&[setting.records * 3 / 10], setting.turns, |keys| move_timers(*keys));
+    let [first, moved] = measure_interleaved(&[setting.records * 3 / 10], setting.rounds, |keys| move_timers(*keys));
     let [first, moved] = [&first[0], &moved[0]];
     table::row(
         "moved timers beyond memory",

@@ -1,6 +1,6 @@
 //! A module in Rust with 1 MiB of rules from a topic, with and without a change every ten seconds.
 //!
-//! A turn lasts for ten seconds, in which the bench stores the same orders again and again. So both rates include the
+//! A round lasts for ten seconds, in which the bench stores the same orders again and again. So both rates include the
 //! produce.
 
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::cases::{PROCESSOR, REQUEST_RECORDS, Setting, create, put, start, store_batches, wait_for};
 use crate::measuring::broker::Broker;
-use crate::measuring::turns::in_turns;
+use crate::measuring::samples::measure_interleaved;
 use crate::measuring::{orders, table};
 
 const CHANGE_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,8 +35,8 @@ pub(super) fn rules(setting: &Setting<'_>) {
     let topic = json!({ "name": "rules", "partitions": 1, "config": { "cleanup.policy": "compact" } });
     broker.json(Method::POST, "/v1/topics", &topic);
     store_rules(&broker, (0..orders::CUSTOMERS).map(|customer| rule(customer, THRESHOLD)).collect());
-    let [cpu, wall] = in_turns(&[Rules::Stay, Rules::Change], setting.turns, |rules| {
-        take_turn(&broker, &requests, setting.records, *rules)
+    let [cpu, wall] = measure_interleaved(&[Rules::Stay, Rules::Change], setting.rounds, |rules| {
+        measure_once(&broker, &requests, setting.records, *rules)
     });
     for (measure, rates) in [("CPU time", cpu), ("wall time", wall)] {
         let what = format!("a Rust filter whose 1 MiB of rules change every 10 s, in {measure}");
@@ -46,9 +46,9 @@ pub(super) fn rules(setting: &Setting<'_>) {
 }
 
 /// Returns the rates for CPU time and for wall time. The start of the processor is not measured.
-fn take_turn(broker: &Broker, requests: &[Vec<u8>], records: u64, rules: Rules) -> [f64; 2] {
+fn measure_once(broker: &Broker, requests: &[Vec<u8>], records: u64, rules: Rules) -> [f64; 2] {
     store_rules(broker, vec![rule(0, THRESHOLD)]);
-    // The orders are old, and a turn fills segments.
+    // The orders are old, and a round fills segments.
     broker.json(
         Method::POST,
         "/v1/topics",

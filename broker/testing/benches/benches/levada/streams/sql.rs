@@ -12,7 +12,7 @@ use crate::measuring::broker::Broker;
 use crate::measuring::latency::Percentiles;
 use crate::measuring::orders::{self, CUSTOMERS};
 use crate::measuring::process::program;
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 use crate::measuring::{median, table, thread_cpu_ns};
 
 const FIELDS: &str = "customer STRING, shop STRING, time BIGINT, amount BIGINT";
@@ -48,7 +48,7 @@ pub(crate) fn aggregate(setting: &Setting<'_>) {
 
 /// Each order has one customer, and each invoice one payment. The rates count the records of both sides.
 pub(crate) fn joins(setting: &Setting<'_>) {
-    let Loaded { broker, values, turns, .. } = with_orders(&Setting { records: setting.records / 4, ..*setting });
+    let Loaded { broker, values, rounds, .. } = with_orders(&Setting { records: setting.records / 4, ..*setting });
     run(&broker, "CREATE TABLE customers (id STRING PRIMARY KEY, name STRING)");
     broker.ask(Method::POST, "/v1/topics/customers/records", "application/json", orders::customers());
     declare_pairs(&broker);
@@ -67,14 +67,14 @@ pub(crate) fn joins(setting: &Setting<'_>) {
         ("SQL: join of two streams", stream_join(), 2 * pairs, pairs),
         ("SQL: join of two tables", Persistent::new("TABLE", &tables), 2 * pairs, pairs),
     ] {
-        let seconds = (0..turns).map(|_| query.cpu_seconds(&broker, rows)).collect();
+        let seconds = (0..rounds).map(|_| query.cpu_seconds(&broker, rows)).collect();
         table::figure(what, &format!("{:.0}/s", records as f64 / median(seconds)));
     }
 }
 
 /// A rebuild against the first computation of the same query. It ends when the new query has its state.
 pub(crate) fn rebuild(setting: &Setting<'_>) {
-    let Loaded { broker, values, turns, .. } = with_orders(&Setting { records: setting.records / 2, ..*setting });
+    let Loaded { broker, values, rounds, .. } = with_orders(&Setting { records: setting.records / 2, ..*setting });
     let rows = values.len() as u64;
     let url = format!("http://127.0.0.1:{}", broker.server.port);
     for (what, query) in [
@@ -87,7 +87,7 @@ pub(crate) fn rebuild(setting: &Setting<'_>) {
     ] {
         let mut first = Vec::new();
         let mut again = Vec::new();
-        for _ in 0..turns {
+        for _ in 0..rounds {
             first.push(cpu_seconds(&broker, rows, &|| run(&broker, &query.create)));
             let before = broker.server.cpu_seconds();
             let output =
@@ -103,13 +103,13 @@ pub(crate) fn rebuild(setting: &Setting<'_>) {
 
 /// A query that ends, against a loop with a hash map. `WHERE` passes half of the records.
 pub(crate) fn bounded(setting: &Setting<'_>) {
-    let Loaded { broker, values, turns, .. } = with_orders(setting);
+    let Loaded { broker, values, rounds, .. } = with_orders(setting);
     for (what, condition, amount_min) in [("GROUP BY", "", 0), ("WHERE and GROUP BY", "WHERE amount >= 500", 500)] {
         let query =
             format!("SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders {condition} GROUP BY customer");
         let mut ours = Vec::new();
         let mut looped = Vec::new();
-        for _ in 0..turns {
+        for _ in 0..rounds {
             let begun_ns = thread_cpu_ns();
             let expected = orders::totals(&values, amount_min);
             looped.push((thread_cpu_ns() - begun_ns) / 1e9);
@@ -225,12 +225,12 @@ fn store_by_id(broker: &Broker, topic: &str, values: &[String]) {
     cases::store_in(broker, topic, values, |order| order.id);
 }
 
-/// Runs a persistent query and a document by turns. Both must write `rows`.
+/// Runs a persistent query and a document alternately. Both must write `rows`.
 fn compare(loaded: &Loaded, what: &str, query: &Persistent, (other, document): (&str, &Value), rows: u64) {
-    let Loaded { broker, values, turns, .. } = loaded;
+    let Loaded { broker, values, rounds, .. } = loaded;
     let mut ours = Vec::new();
     let mut theirs = Vec::new();
-    for _ in 0..*turns {
+    for _ in 0..*rounds {
         theirs.push(cpu_seconds(broker, rows, &|| cases::put(broker, document.clone())));
         cases::delete_processor_and_sink(broker);
         ours.push(query.cpu_seconds(broker, rows));
@@ -253,6 +253,6 @@ pub(crate) fn wait_for_rows(broker: &Broker, rows: u64) {
 
 fn print_rates(what: &str, records: usize, our_seconds: Vec<f64>, (other, their_seconds): (&str, Vec<f64>)) {
     let [ours, theirs] =
-        [our_seconds, their_seconds].map(|seconds| Turns::of(&seconds, |seconds| records as f64 / seconds));
+        [our_seconds, their_seconds].map(|seconds| Samples::of(&seconds, |seconds| records as f64 / seconds));
     table::row(what, &format!("{ours:.0}/s"), &format!("{other} {theirs:.0}/s"), ours.ratio_to(&theirs));
 }

@@ -10,7 +10,7 @@ use super::cases::{self, Setting};
 use super::sql;
 use crate::measuring::latency::{Percentiles, connect, print_comparison, produce, to_ms};
 use crate::measuring::table;
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 
 const PERIOD: Duration = Duration::from_millis(4);
 /// After this time without records, a task commits the next one at once.
@@ -37,7 +37,7 @@ pub(crate) fn push(setting: &Setting<'_>) {
             runtime.block_on(push_latency(&client, topic, &counts, count, period))
         });
     let what = "SQL: from a produce to its pushed row, through a persistent aggregate";
-    table::row(what, &steady.to_string(), &format!("a single record {single}"), Turns::single(steady.p50 / single.p50));
+    table::row(what, &steady.to_string(), &format!("a single record {single}"), Samples::single(steady.p50 / single.p50));
 }
 
 /// What a query that always computes costs a producer. The ratio is that of p99.
@@ -49,8 +49,8 @@ pub(crate) fn beside(setting: &Setting<'_>) {
     let mut alone = Vec::new();
     let mut beside = Vec::new();
     runtime.block_on(async {
-        for _ in 0..setting.turns {
-            // This run checks a result, and gives the query that the last turn has dropped time to end.
+        for _ in 0..setting.rounds {
+            // This run checks a result, and gives the query that the last round has dropped time to end.
             run_heavy_query(&client, setting.records).await;
             alone.push(produce_latency(&client, count).await);
             tokio::select! {

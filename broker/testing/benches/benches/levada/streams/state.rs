@@ -1,4 +1,4 @@
-//! A state that is larger than its memory. The runs are long, so each has one turn. Measurements that are selected
+//! A state that is larger than its memory. The runs are long, so none is repeated. Measurements that are selected
 //! together share their input, and the counts also share their state.
 
 use std::ops::Range;
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::cases::{self, MEMORY_BYTES, PROCESSOR, REQUEST_RECORDS};
 use super::{is_selected, sql};
 use crate::measuring::broker::Broker;
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 use crate::measuring::{median, table, temporary_dir, visits};
 
 const HOT_KEYS: u64 = 10_000;
@@ -19,7 +19,7 @@ const HOT_KEYS: u64 = 10_000;
 const CHECKED_KEYS: usize = 200;
 const INPUTS_PER_CHECKPOINT_MAX: usize = 50;
 /// The small distinct count takes less than a second, so it is the median of so many runs.
-const SMALL_TURNS: usize = 9;
+const SMALL_ROUNDS: usize = 9;
 
 /// Visits, and the requests that store them.
 struct Input {
@@ -78,7 +78,7 @@ fn count(input: &Input, keys: u64) {
         tenth = compare_starts(tenth);
     }
     if let Some(in_memory) = hot_in_memory {
-        let mut inputs = (0..).map(|turn| Input::hot(turn * keys / 10..(turn + 1) * keys / 10, keys));
+        let mut inputs = (0..).map(|index| Input::hot(index * keys / 10..(index + 1) * keys / 10, keys));
         // The first checkpoint still writes keys of the earlier input.
         tenth.count_to_checkpoint(&mut inputs, &in_memory);
         tenth.count_to_checkpoint(&mut inputs, &in_memory).print(
@@ -94,7 +94,7 @@ fn compare_starts(run: Run) -> Run {
     let (run, without_file, theirs) =
         run.restart(|dir| std::fs::remove_dir_all(dir.path().join("state")).expect("the state has a file"));
     let what = "count in a tenth of its memory: from a start after kill -9 to the next row";
-    table::row(what, &ours, &format!("without the file {theirs}"), Turns::single(with_file / without_file));
+    table::row(what, &ours, &format!("without the file {theirs}"), Samples::single(with_file / without_file));
     run
 }
 
@@ -103,7 +103,7 @@ fn compare_starts(run: Run) -> Run {
 fn distinct(input: &Input, values: u64) {
     let limit_bytes = (256 << 20) * values / 10_000_000;
     let few = Input::new(0..values / 100);
-    let rates = (0..SMALL_TURNS).map(|_| {
+    let rates = (0..SMALL_ROUNDS).map(|_| {
         let mut run = Run::new(limit_bytes, values, create_distinct);
         let rate = run.add(&few).rate;
         run.check_distinct(values / 100);
@@ -243,7 +243,7 @@ impl Run {
         let limit_mib = self.limit_bytes as f64 / f64::from(1 << 20);
         let ours = format!("{above_mib:.0} MiB");
         let limit = format!("the limit {limit_mib:.0} MiB");
-        table::row(&format!("{what}: peak of memory above idle"), &ours, &limit, Turns::single(above_mib / limit_mib));
+        table::row(&format!("{what}: peak of memory above idle"), &ours, &limit, Samples::single(above_mib / limit_mib));
     }
 }
 
@@ -251,7 +251,7 @@ impl Cost {
     fn print(&self, what: &str, other: &str, other_rate: f64) {
         let Self { rate, wall_rate, bytes_per_record } = self;
         let ours = format!("{rate:.0}/s ({wall_rate:.0}/s of wall time)");
-        table::row(what, &ours, &format!("{other} {other_rate:.0}/s"), Turns::single(rate / other_rate));
+        table::row(what, &ours, &format!("{other} {other_rate:.0}/s"), Samples::single(rate / other_rate));
         table::figure(&format!("{what}: bytes written for each record"), &format!("{bytes_per_record:.0}"));
     }
 }

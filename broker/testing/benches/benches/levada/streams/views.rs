@@ -8,7 +8,7 @@ use serde_json::json;
 use super::cases::{self, Setting};
 use super::sql;
 use crate::measuring::broker::Broker;
-use crate::measuring::turns::Turns;
+use crate::measuring::samples::Samples;
 use crate::measuring::{orders, table};
 
 const QUERY: &str = "SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY customer";
@@ -24,12 +24,12 @@ pub(super) fn measure(setting: &Setting<'_>) {
     for per_request in [1, setting.records.div_ceil(1_000)] {
         let mut of_view = Vec::new();
         let mut of_table = Vec::new();
-        for _ in 0..setting.turns {
+        for _ in 0..setting.rounds {
             of_view.push(cpu_seconds(&broker, "MATERIALIZED VIEW", per_request));
             of_table.push(cpu_seconds(&broker, "TABLE", per_request));
         }
         let records = (REQUESTS * per_request) as f64;
-        let [view, stored] = [of_view, of_table].map(|turns| Turns::of(&turns, |seconds| seconds * 1e6 / records));
+        let [view, stored] = [of_view, of_table].map(|rounds| Samples::of(&rounds, |seconds| seconds * 1e6 / records));
         let rate = per_request as f64 / PERIOD.as_secs_f64();
         let what = format!("a view of 10,000 groups at {rate:.0} records/s: CPU time for a record");
         table::row(&what, &format!("{view:.1} µs"), &format!("CREATE TABLE {stored:.1} µs"), view.ratio_to(&stored));

@@ -14,7 +14,7 @@ use crate::measuring::broker::Broker;
 use crate::measuring::latency::to_ms;
 use crate::measuring::load::{answer, request};
 use crate::measuring::process::Server;
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::measuring::{table, temporary_dir};
 
 /// How often Levada sends something to a viewer without records: of a topic, and of a query.
@@ -39,10 +39,10 @@ struct Load {
 type Deliveries = Mutex<Vec<(u64, Instant)>>;
 
 /// Every viewer gets every record.
-pub(super) fn one_topic(turns: u64) {
+pub(super) fn one_topic(rounds: u64) {
     for records_a_second in [6, 10] {
         let load = Load { viewers: 4_000, is_routed: false, records_a_second, seconds: 6 };
-        let [cpu_us, memory_kib, delay_ms] = load.compare(turns);
+        let [cpu_us, memory_kib, delay_ms] = load.compare(rounds);
         let what = format!("one topic to 4,000 event streams, {records_a_second} records/s");
         print(&format!("{what}: CPU time for each delivery"), &cpu_us, "µs");
         print(&format!("{what}: p50 from a produce to its delivery"), &delay_ms, "ms");
@@ -51,25 +51,25 @@ pub(super) fn one_topic(turns: u64) {
 }
 
 /// Each viewer has `WHERE user = …`, or its own channel. The time has one heartbeat for each viewer.
-pub(super) fn own_records(viewers: u64, turns: u64) {
+pub(super) fn own_records(viewers: u64, rounds: u64) {
     let load = Load { viewers, is_routed: true, records_a_second: 200, seconds: PROGRESS_SECONDS };
-    let [cpu_us, memory_kib, _] = load.compare(turns);
+    let [cpu_us, memory_kib, _] = load.compare(rounds);
     let what = format!("{viewers} viewers of their own records, 200 records/s");
     print(&format!("{what}: CPU time for each record"), &cpu_us, "µs");
     print(&format!("{what}: memory for each viewer"), &memory_kib, "KiB");
 }
 
-fn print(what: &str, sides: &[Turns], unit: &str) {
+fn print(what: &str, sides: &[Samples], unit: &str) {
     let [ours, theirs] = sides else { unreachable!("there are two sides") };
     table::row(what, &format!("{ours:.1} {unit}"), &format!("Nchan {theirs:.1} {unit}"), ours.ratio_to(theirs));
 }
 
 impl Load {
     /// For each side, the CPU time for a delivery, the memory for a viewer, and the median delay of a delivery. Each
-    /// turn has a new server.
-    fn compare(&self, turns: u64) -> [Vec<Turns>; 3] {
+    /// round has a new server.
+    fn compare(&self, rounds: u64) -> [Vec<Samples>; 3] {
         let module = nchan::module();
-        in_turns(&[Side::Levada, Side::Nchan], turns, |side| {
+        measure_interleaved(&[Side::Levada, Side::Nchan], rounds, |side| {
             let dir = temporary_dir();
             let server = match side {
                 Side::Nchan => {

@@ -20,7 +20,7 @@ use crate::measuring::broker::Broker;
 use crate::measuring::latency::{Percentiles, to_ms};
 use crate::measuring::load::{answer, request};
 use crate::measuring::process::Server;
-use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::measuring::{table, temporary_dir};
 
 const ORDERS: &str = "CREATE STREAM orders (region INT, amount INT, text STRING) WITH (KAFKA_TOPIC='orders')";
@@ -31,8 +31,8 @@ const BY_REGION: &str = "SELECT region, COUNT(*) AS n, SUM(amount) AS total FROM
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Viewers of one `GROUP BY` over 500,000 records.
-pub(super) fn one_aggregate(turns: u64) {
-    let [cpu_ms] = in_turns(&[1_000, 1, 0], turns, |viewers| {
+pub(super) fn one_aggregate(rounds: u64) {
+    let [cpu_ms] = measure_interleaved(&[1_000, 1, 0], rounds, |viewers| {
         let (broker, _dir) = start("orders", "delete", ORDERS);
         fill(&broker, "orders", 500_000, order);
         let before = broker.server.cpu_seconds();
@@ -53,8 +53,8 @@ pub(super) fn one_aggregate(turns: u64) {
 }
 
 /// Viewers of their own rows in a table of 80,000. Each measurement has a new broker, so it also builds the index.
-pub(super) fn own_rows(turns: u64) {
-    let [cpu_ms] = in_turns(&[2_000, 1], turns, |viewers| {
+pub(super) fn own_rows(rounds: u64) {
+    let [cpu_ms] = measure_interleaved(&[2_000, 1], rounds, |viewers| {
         let (broker, _dir) = start("sales", "compact", SALES);
         fill(&broker, "sales", 80_000, |n| sale(n, n % 2_000, 0));
         let before = broker.server.cpu_seconds();
@@ -113,7 +113,7 @@ pub(super) fn many_subscriptions(viewers: u64) {
     });
 }
 
-pub(crate) fn print(what: &str, ours: &Turns, baseline: &str, theirs: &Turns) {
+pub(crate) fn print(what: &str, ours: &Samples, baseline: &str, theirs: &Samples) {
     table::row(what, &format!("{ours:.0} ms"), &format!("{baseline} {theirs:.0} ms"), ours.ratio_to(theirs));
 }
 

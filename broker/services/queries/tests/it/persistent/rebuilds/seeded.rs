@@ -144,13 +144,13 @@ async fn until_copied_to(node: &Node, topic: &str) {
     let engine = node.processors.engine();
     let topic = engine.topic(&name(topic)).expect("it exists");
     let mut first_end = None;
-    for turn in 1.. {
+    for iteration in 1.. {
         let end: u64 = topic.state().partitions().map(|partition| partition.high_watermark().0).sum();
         if end > *first_end.get_or_insert(end) || !engine.image().is_publishing(topic.name()) {
             return;
         }
         // A single node copies without any time passing.
-        if turn % 500 == 0 { pass(Duration::from_millis(5)).await } else { tokio::task::yield_now().await }
+        if iteration % 500 == 0 { pass(Duration::from_millis(5)).await } else { tokio::task::yield_now().await }
     }
 }
 

@@ -4,13 +4,13 @@ use std::fmt;
 
 use super::median;
 
-/// One figure, as each turn has measured it. It prints as the median.
+/// The values of one result, one for each round of a benchmark. They print as their median.
 #[derive(Clone)]
-pub(crate) struct Turns(Vec<f64>);
+pub(crate) struct Samples(Vec<f64>);
 
-impl Turns {
-    pub(crate) fn of<T>(turns: &[T], figure: impl Fn(&T) -> f64) -> Self {
-        Self(turns.iter().map(figure).collect())
+impl Samples {
+    pub(crate) fn of<T>(rounds: &[T], figure: impl Fn(&T) -> f64) -> Self {
+        Self(rounds.iter().map(figure).collect())
     }
 
     /// For a measurement that runs only once.
@@ -22,15 +22,16 @@ impl Turns {
         Self::of(&self.0, |figure| convert(*figure))
     }
 
-    /// Divides each turn by the same turn of the baseline.
+    /// Divides each sample by the baseline's sample of the same round.
     pub(crate) fn ratio_to(&self, baseline: &Self) -> Self {
-        assert_eq!(self.0.len(), baseline.0.len(), "both sides have the same turns");
+        assert_eq!(self.0.len(), baseline.0.len(), "both sides have the same number of samples");
         Self(self.0.iter().zip(&baseline.0).map(|(ours, theirs)| ours / theirs).collect())
     }
 
-    /// The lowest and the highest turn, with this number of decimals.
+    /// The lowest and the highest sample, with this number of decimals.
     pub(crate) fn spread(&self, decimals: usize) -> String {
         if self.0.len() == 1 {
+            // `measure.py` matches this text.
             return "one turn".to_owned();
         }
         let lowest = self.0.iter().copied().fold(f64::INFINITY, f64::min);
@@ -39,20 +40,21 @@ impl Turns {
     }
 }
 
-impl fmt::Display for Turns {
+impl fmt::Display for Samples {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         median(self.0.clone()).fmt(f)
     }
 }
 
-/// For each figure, the turns of each subject. They take turns, so that a change of the machine's load affects all.
-pub(crate) fn in_turns<T, const N: usize>(
+/// Returns the samples of each subject, for each of the `N` results. Every round measures each subject once, so that a
+/// change of the machine's load affects all subjects.
+pub(crate) fn measure_interleaved<T, const N: usize>(
     subjects: &[T],
-    turns: u64,
+    rounds: u64,
     measure: impl Fn(&T) -> [f64; N],
-) -> [Vec<Turns>; N] {
-    let seen: Vec<Vec<_>> = (0..turns).map(|_| subjects.iter().map(&measure).collect()).collect();
+) -> [Vec<Samples>; N] {
+    let seen: Vec<Vec<_>> = (0..rounds).map(|_| subjects.iter().map(&measure).collect()).collect();
     std::array::from_fn(|figure| {
-        (0..subjects.len()).map(|subject| Turns::of(&seen, |turn| turn[subject][figure])).collect()
+        (0..subjects.len()).map(|subject| Samples::of(&seen, |round| round[subject][figure])).collect()
     })
 }
