@@ -38,6 +38,20 @@ pub(crate) fn share_interpreter(data_dir: &Path) {
     }
 }
 
+/// Returns the interpreter of scripts. If the build has none, it asserts that a broker rejects a script with the
+/// documented error, so that a test which then returns has still checked the behaviour of this build.
+pub(crate) fn interpreter_or_assert_rejection() -> Option<&'static [u8]> {
+    if levada_dashboard::INTERPRETER.is_none() {
+        let server = Server::new(&[]);
+        let folder = TempDir::new().expect("a temporary directory");
+        let file = folder.path().join("all.js");
+        write_file(&file, "filter({ keep: () => true })");
+        let error = server.levada(&["module", "push", "all", &file.display().to_string()]).failed(1);
+        assert!(error.contains("Node.js 18"), "{error}");
+    }
+    levada_dashboard::INTERPRETER
+}
+
 /// `upload` makes a new broker compile the module. It gets a folder for its own files.
 fn share(data_dir: &Path, digest: ModuleDigest, upload: impl FnOnce(&Server, &Path)) {
     let slot = Arc::clone(COMPILED.lock().expect("no thread panics with the lock").entry(digest).or_default());

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::compiled::share_interpreter;
+use crate::compiled::{interpreter_or_assert_rejection, share_interpreter};
 use crate::module_proofs::broker::{Broker, header, texts};
 use crate::program::http_client;
 
@@ -18,6 +18,9 @@ const DECODER: &str = "transform({
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_script_decodes_requests_without_their_credentials_and_the_command_shows_why_one_failed() {
+    if interpreter_or_assert_rejection().is_none() {
+        return;
+    }
     let broker = Broker::new(&[]);
     let server = &broker.server;
     share_interpreter(&server.dir);

@@ -31,15 +31,7 @@ async fn an_error_of_the_server_becomes_one_line_with_a_remedy() {
         (503, "SlowDown", 3, ""),
     ];
     for (status, code, requests, remedy) in cases {
-        let body = format!("<Error><Code>{code}</Code><Message>No\nway.</Message><Request>a token</Request></Error>");
-        let (endpoint, server) = answer(requests, status, body);
-        let root = StoreRoot::open(&options_for(&endpoint, "s3://logs/eu")).expect("valid options");
-        assert_eq!(cause_of(root.store(STORE).get("one").await.map(drop)), format!("{code}: No way{remedy}"));
-        assert_eq!(root.stats().failed_calls, 1);
-        for head in server.join().expect("it ends") {
-            assert!(head.starts_with(&format!("GET /logs/eu/{STORE}/one ")), "{head}");
-            assert!(head.contains("Credential=levada-test/"), "{head}");
-        }
+        assert_error_has_remedy(status, code, requests, remedy).await;
     }
 }
 
@@ -68,6 +60,19 @@ async fn a_bucket_with_object_lock_gets_a_checksum_with_each_put() {
         heads.iter().map(|head| head.contains("x-amz-checksum-sha256: ")).collect::<Vec<_>>(),
         [false, true, true]
     );
+}
+
+/// Reads from a mock server that answers with the S3 error `code`, and expects `requests` attempts and the `remedy`.
+pub(crate) async fn assert_error_has_remedy(status: u16, code: &str, requests: usize, remedy: &str) {
+    let body = format!("<Error><Code>{code}</Code><Message>No\nway.</Message><Request>a token</Request></Error>");
+    let (endpoint, server) = answer(requests, status, body);
+    let root = StoreRoot::open(&options_for(&endpoint, "s3://logs/eu")).expect("valid options");
+    assert_eq!(cause_of(root.store(STORE).get("one").await.map(drop)), format!("{code}: No way{remedy}"));
+    assert_eq!(root.stats().failed_calls, 1);
+    for head in server.join().expect("it ends") {
+        assert!(head.starts_with(&format!("GET /logs/eu/{STORE}/one ")), "{head}");
+        assert!(head.contains("Credential=levada-test/"), "{head}");
+    }
 }
 
 /// Starts a server that gives so many requests the same answer, and then returns their heads.

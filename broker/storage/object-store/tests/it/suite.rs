@@ -1,7 +1,8 @@
 //! What every kind of store must do.
 //!
 //! With `LEVADA_S3_ENDPOINT=http://127.0.0.1:PORT`, the suite also runs on that server. It needs the bucket `levada`
-//! there, and the keys of [`options_for`].
+//! there, and the keys of [`options_for`]. Without such a server, only the error
+//! for a missing bucket is checked, on a mock.
 
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
@@ -12,7 +13,7 @@ use levada_object_store::{Listed, SimStore, Store, StoreError, StoreOptions, Sto
 use levada_threads::random_id;
 
 use crate::partition::{MIB, Partition, STORE, key_of, replay};
-use crate::s3::options_for;
+use crate::s3::{assert_error_has_remedy, options_for};
 
 #[tokio::test]
 async fn the_double_passes() {
@@ -30,7 +31,10 @@ async fn a_directory_passes_also_with_an_odd_path() {
 
 #[tokio::test]
 async fn an_s3_server_passes_if_one_is_named() {
-    let Ok(endpoint) = std::env::var("LEVADA_S3_ENDPOINT") else { return };
+    let Ok(endpoint) = std::env::var("LEVADA_S3_ENDPOINT") else {
+        assert_error_has_remedy(404, "NoSuchBucket", 1, "; create the bucket, or correct --store-url").await;
+        return;
+    };
     let root = StoreRoot::open(&options_for(&endpoint, &format!("s3://levada/suite/{}", random_id())));
     run(&root.expect("valid options")).await;
 

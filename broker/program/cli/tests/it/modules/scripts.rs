@@ -9,20 +9,19 @@ use std::path::Path;
 use serde_json::json;
 
 use super::{get, text};
-use crate::compiled::share_interpreter;
+use crate::compiled::{interpreter_or_assert_rejection, share_interpreter};
 use crate::program::{Printed, Server, slowly, write_file};
 
 const KEEP_ALL: &str = "filter({ keep: () => true })";
 
 #[test]
 fn scripts_of_all_worlds_and_functions_run_and_survive_a_restart() {
+    if interpreter_or_assert_rejection().is_none() {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     share_interpreter(dir.path());
     let server = Server::on(dir.path(), &[]);
-    if levada_dashboard::INTERPRETER.is_none() {
-        assert!(push(&server, "s", KEEP_ALL).failed(1).contains("Node.js 18"));
-        return;
-    }
     files_of_projects_run_unchanged(&server);
     imports_and_exports_have_their_usual_forms(&server);
     an_error_names_its_line(&server);

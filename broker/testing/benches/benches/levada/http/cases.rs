@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 use super::{bare, disk, sockets};
 use crate::measuring::load::{self, Measurement, request};
 use crate::measuring::process::Server;
-use crate::measuring::table;
 use crate::measuring::samples::Samples;
+use crate::measuring::table;
 
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
 pub(crate) const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.record-batch");

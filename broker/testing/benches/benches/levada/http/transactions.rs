@@ -8,8 +8,8 @@ use super::cases::{JSON, Setting, ask, compare_interleaved, create};
 use super::disk;
 use crate::measuring::load::{self, Measurement, RequestSource, request};
 use crate::measuring::process::Server;
-use crate::measuring::table;
 use crate::measuring::samples::Samples;
+use crate::measuring::table;
 
 /// Bytes of a record's value, about.
 const VALUE_BYTES: usize = 1024;

@@ -7,8 +7,8 @@ use super::shops::{Shops, Source, TILES, TOP_PAGES, VISITORS, WRITES_A_SECOND, n
 use super::{Size, postgres};
 use crate::measuring::broker::Broker;
 use crate::measuring::latency::{Percentiles, print_comparison};
-use crate::measuring::table;
 use crate::measuring::samples::{Samples, measure_interleaved};
+use crate::measuring::table;
 use crate::viewers::queries::{fill, print};
 
 /// A run pauses after a costly version, and the first one builds the indexes. A load begins so much later.
@@ -30,7 +30,12 @@ pub(super) fn many_customers(size: Size) {
     let what = format!("{} customers with five live tiles, {WRITES_A_SECOND} records/s", many.count);
     table::figure(&format!("{what}: most memory"), &format!("{} MiB", memory_kib >> 10));
     let theirs = format!("{POLLING} {their_cores:.2} cores");
-    table::row(&format!("{what}: CPU time"), &format!("{cores:.2} cores"), &theirs, Samples::single(cores / their_cores));
+    table::row(
+        &format!("{what}: CPU time"),
+        &format!("{cores:.2} cores"),
+        &theirs,
+        Samples::single(cores / their_cores),
+    );
     let what = format!("{what}: from a write to the page");
     let delays = [delays];
     print_comparison(&what, &delays, &format!("{} customers", few.count), &[of_few]);

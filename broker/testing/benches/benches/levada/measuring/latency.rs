@@ -6,8 +6,8 @@ use levada_client::{AcksWord, Client, NewRecord};
 use tokio::runtime::Runtime;
 
 use super::broker::Broker;
-use super::table;
 use super::samples::Samples;
+use super::table;
 
 /// Latencies in milliseconds.
 pub(crate) struct Percentiles {

@@ -12,8 +12,8 @@ use crate::live::shops::ticks;
 use crate::measuring::broker::Broker;
 use crate::measuring::latency::{Percentiles, print_comparison, to_ms};
 use crate::measuring::process::cpu_seconds_of;
-use crate::measuring::table;
 use crate::measuring::samples::{Samples, measure_interleaved};
+use crate::measuring::table;
 
 /// Its fourth table has no key.
 const PGBENCH_TABLES: &str = "pgbench_accounts, pgbench_tellers, pgbench_branches";

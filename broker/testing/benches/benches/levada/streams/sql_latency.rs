@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::cases::{self, Setting};
 use super::sql;
 use crate::measuring::latency::{Percentiles, connect, print_comparison, produce, to_ms};
-use crate::measuring::table;
 use crate::measuring::samples::Samples;
+use crate::measuring::table;
 
 const PERIOD: Duration = Duration::from_millis(4);
 /// After this time without records, a task commits the next one at once.
@@ -37,7 +37,12 @@ pub(crate) fn push(setting: &Setting<'_>) {
             runtime.block_on(push_latency(&client, topic, &counts, count, period))
         });
     let what = "SQL: from a produce to its pushed row, through a persistent aggregate";
-    table::row(what, &steady.to_string(), &format!("a single record {single}"), Samples::single(steady.p50 / single.p50));
+    table::row(
+        what,
+        &steady.to_string(),
+        &format!("a single record {single}"),
+        Samples::single(steady.p50 / single.p50),
+    );
 }
 
 /// What a query that always computes costs a producer. The ratio is that of p99.

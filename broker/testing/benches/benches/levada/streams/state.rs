@@ -243,7 +243,12 @@ impl Run {
         let limit_mib = self.limit_bytes as f64 / f64::from(1 << 20);
         let ours = format!("{above_mib:.0} MiB");
         let limit = format!("the limit {limit_mib:.0} MiB");
-        table::row(&format!("{what}: peak of memory above idle"), &ours, &limit, Samples::single(above_mib / limit_mib));
+        table::row(
+            &format!("{what}: peak of memory above idle"),
+            &ours,
+            &limit,
+            Samples::single(above_mib / limit_mib),
+        );
     }
 }
 

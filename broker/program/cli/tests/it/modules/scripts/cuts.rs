@@ -11,7 +11,7 @@ use levada_extension::{
 use levada_host::{Compiler, Host, HostOptions};
 use levada_model::{ManualClock, Offset, PartitionIndex, Record, Timestamp, TopicName};
 
-use crate::compiled::{FOLDER, share_interpreter};
+use crate::compiled::{FOLDER, interpreter_or_assert_rejection, share_interpreter};
 
 const RECORDS: usize = 5;
 const MOMENT: Moment = Moment { time: Timestamp(5), seed: 7 };
@@ -63,7 +63,7 @@ struct Results {
 
 #[test]
 fn every_cut_of_the_input_gives_the_same_results() {
-    let Some(wasm) = levada_dashboard::INTERPRETER else { return };
+    let Some(wasm) = interpreter_or_assert_rejection() else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
     share_interpreter(dir.path());
     let options =
