@@ -141,8 +141,8 @@ impl Transaction<'_> {
             }
             None => note_effect(client.produce_in(topic, records, id, None).await.and_then(all_placed), may_be_stored)?,
         };
-        for place in &placed {
-            let next = self.sequences.entry((topic.to_owned(), place.partition)).or_default();
+        for position in &placed {
+            let next = self.sequences.entry((topic.to_owned(), position.partition)).or_default();
             // As in Kafka, 0 follows the largest sequence number.
             *next = next.checked_add(1).unwrap_or_default();
         }

@@ -23,7 +23,7 @@ const CREDENTIAL_WORDS: [&str; 5] = ["authorization", "cookie", "signature", "hm
 pub(crate) struct Credentials {
     secrets: Vec<ValidSecret>,
     signature: Option<Signature>,
-    places: Vec<SecretPlace>,
+    locations: Vec<SecretPlace>,
     /// The places in words.
     expected: String,
 }
@@ -54,7 +54,7 @@ impl Credentials {
                 "a preset, a signature and secret_in need the sender's secret; add it",
             ));
         }
-        let places = names.iter().map(|name| SecretPlace::parse(name)).collect::<Result<_, _>>()?;
+        let locations = names.iter().map(|name| SecretPlace::parse(name)).collect::<Result<_, _>>()?;
         let mut secrets = Vec::new();
         if let InletLogin::Secret { current, old } = login {
             for (secret, until) in [(current.clone(), Timestamp(i64::MAX))].into_iter().chain(old.clone()) {
@@ -62,18 +62,18 @@ impl Credentials {
                 secrets.push(ValidSecret { secret, key, until });
             }
         }
-        Ok(Self { secrets, signature, places, expected: names.join(" or ") })
+        Ok(Self { secrets, signature, locations, expected: names.join(" or ") })
     }
 
     /// Verifies the sender of a request. If the request has a signature, only the signature counts.
     pub(crate) fn verify(&self, request: &InletRequest, now: Timestamp) -> Result<(), VerifyError> {
         let mut valid = self.secrets.iter().filter(|secret| now < secret.until);
         if let Some(signature) = &self.signature
-            && (self.places.is_empty() || request.headers.contains_key(signature.header()))
+            && (self.locations.is_empty() || request.headers.contains_key(signature.header()))
         {
             return signature.verify(request, valid.filter_map(|secret| secret.key.as_ref()), now);
         }
-        if valid.any(|valid| self.places.iter().any(|place| place.has(request, &valid.secret))) {
+        if valid.any(|valid| self.locations.iter().any(|location| location.has(request, &valid.secret))) {
             return Ok(());
         }
         Err(VerifyError::Secret(self.expected.clone()))
@@ -81,7 +81,7 @@ impl Credentials {
 
     /// Whether only a signature can prove the secret, and the request has none.
     pub(crate) fn lacks_signature(&self, request: &InletRequest) -> bool {
-        self.places.is_empty()
+        self.locations.is_empty()
             && self.signature.as_ref().is_some_and(|signature| !request.headers.contains_key(signature.header()))
     }
 
@@ -89,13 +89,13 @@ impl Credentials {
         CREDENTIAL_WORDS.iter().any(|word| name.as_str().contains(word))
             || self.signature.as_ref().is_some_and(|signature| signature.header() == name)
             || self
-                .places
+                .locations
                 .iter()
-                .any(|place| matches!(place, SecretPlace::Other(RequestField::Header(other)) if other == name))
+                .any(|location| matches!(location, SecretPlace::Other(RequestField::Header(other)) if other == name))
     }
 
     pub(crate) fn are_in_body(&self) -> bool {
-        self.places.iter().any(|place| matches!(place, SecretPlace::Other(RequestField::Body(_))))
+        self.locations.iter().any(|location| matches!(location, SecretPlace::Other(RequestField::Body(_))))
     }
 
     pub(crate) fn remove_from(&self, request: &mut InletRequest) {
@@ -103,7 +103,7 @@ impl Credentials {
         remove_headers(&mut request.headers, &|name, _| self.is_credential(name));
         remove_parameter(&mut request.query, "ticket");
         for ValidSecret { secret, .. } in &self.secrets {
-            self.places.iter().for_each(|place| place.remove(request, secret));
+            self.locations.iter().for_each(|location| location.remove(request, secret));
         }
     }
 }
@@ -123,7 +123,7 @@ impl SecretPlace {
         match self {
             Self::Authorization => has_authorization(&request.headers, secret),
             Self::Path => secret.matches(&percent_decode_str(split_path(&request.path).0).decode_utf8_lossy()),
-            Self::Other(place) => place.in_request(request).is_some_and(|text| secret.matches(&text)),
+            Self::Other(location) => location.in_request(request).is_some_and(|text| secret.matches(&text)),
         }
     }
 

@@ -40,7 +40,7 @@ pub enum RequestField {
 impl RequestField {
     /// Reads the text of the document's field at `field`.
     pub(crate) fn parse(field: &'static str, text: &str) -> Result<Self, InletError> {
-        let place = match text.split_once(':') {
+        let location = match text.split_once(':') {
             Some(("header", name)) => name.parse().ok().map(Self::Header),
             Some(("query", name)) if !name.is_empty() => Some(Self::Query(name.to_owned())),
             Some(("body", pointer)) => pointer.parse().ok().map(Self::Body),
@@ -48,7 +48,7 @@ impl RequestField {
             _ => None,
         };
         let rule = "expected a place such as header:x-id, query:id, body:/id or value:/id";
-        place.ok_or_else(|| InletError::field(field, format!("invalid value {:?}: {rule}", echo(text))))
+        location.ok_or_else(|| InletError::field(field, format!("invalid value {:?}: {rule}", echo(text))))
     }
 
     /// The same, where `and` and `or` can join the places of a request.
@@ -70,7 +70,7 @@ impl RequestField {
             Self::Value(_) => {
                 Err(InletError::field(field, "this is read before the values; replace value: with body:"))
             }
-            place => Ok(place),
+            location => Ok(location),
         }
     }
 
@@ -85,9 +85,9 @@ impl RequestField {
             Self::Query(name) => form_urlencoded::parse(request.query.as_bytes()).find(|(other, _)| other == name)?.1,
             Self::Body(pointer) => json::text(pointer.find(request.json())?)?,
             Self::Value(_) => return None,
-            Self::First(places) => places.iter().find_map(|place| place.in_request(request))?,
-            Self::All(places) => {
-                let texts: Option<Vec<_>> = places.iter().map(|place| place.in_request(request)).collect();
+            Self::First(locations) => locations.iter().find_map(|location| location.in_request(request))?,
+            Self::All(locations) => {
+                let texts: Option<Vec<_>> = locations.iter().map(|location| location.in_request(request)).collect();
                 Cow::Owned(texts?.join(" "))
             }
         };
@@ -98,7 +98,7 @@ impl RequestField {
     pub(crate) fn has_header(&self, name: &HeaderName) -> bool {
         match self {
             Self::Header(own) => own == name,
-            Self::First(places) | Self::All(places) => places.iter().any(|place| place.has_header(name)),
+            Self::First(locations) | Self::All(locations) => locations.iter().any(|location| location.has_header(name)),
             Self::Query(_) | Self::Body(_) | Self::Value(_) => false,
         }
     }

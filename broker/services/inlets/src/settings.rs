@@ -66,8 +66,8 @@ impl InletSettings {
             response: document.response,
             options: document.options.into_iter().collect(),
         };
-        for (field, place) in [("/id", Some(&settings.id)), ("/event_type", settings.event_type.as_ref())] {
-            if let Some(RequestField::Header(name)) = place
+        for (field, location) in [("/id", Some(&settings.id)), ("/event_type", settings.event_type.as_ref())] {
+            if let Some(RequestField::Header(name)) = location
                 && settings.credentials.is_credential(name)
             {
                 return Err(InletError::field(
@@ -127,7 +127,7 @@ impl InletSettings {
         let lists = self.options.iter().filter(|(option, _)| option == KEEP_HEADERS);
         lists.flat_map(|(_, list)| list.split(',')).any(|kept| kept.trim().eq_ignore_ascii_case(name.as_str()))
             || self.id.has_header(name)
-            || self.event_type.as_ref().is_some_and(|place| place.has_header(name))
+            || self.event_type.as_ref().is_some_and(|location| location.has_header(name))
     }
 
     /// The query parameters with which `/values` would read this request.

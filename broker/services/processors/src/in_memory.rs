@@ -366,7 +366,7 @@ impl MemoryRun {
     async fn finish_results(&mut self) -> Result<RunStep, RunError> {
         let operator = self.operator.as_mut().expect("only an operator has results");
         let judged = operator.after.run_next(&self.slices, &mut operator.results).await?;
-        self.tally.lock().add(&judged, &|index| operator.causes[index.0 as usize].place)?;
+        self.tally.lock().add(&judged, &|index| operator.causes[index.0 as usize].position)?;
         let causes = std::mem::take(&mut operator.causes);
         let step = self.give(judged, &|index| causes[index.0 as usize].clone());
         self.operator.as_mut().expect("it has one").causes = causes;

@@ -178,10 +178,10 @@ impl OperatorPlan {
             let role = role(output);
             let item_index = match previous {
                 // Until all nodes are upgraded, regrouped records lack their index.
-                Some((place, index)) if origin == Some(place) => output.item_index.max(index + 1),
+                Some((position, index)) if origin == Some(position) => output.item_index.max(index + 1),
                 _ => output.item_index,
             };
-            previous = origin.map(|place| (place, item_index));
+            previous = origin.map(|position| (position, item_index));
             KeyedRecord {
                 group,
                 role,

@@ -172,21 +172,21 @@ impl KeyIndexes {
         self.find_in(index, who, topic, form, wanted, None).await.ok()
     }
 
-    /// Adds the copies of the first of some places in one partition to a section, up to a size. Returns their number.
+    /// Adds the copies of the first of some locations in one partition to a section, up to a size. Returns the count.
     pub(crate) fn read_copies<'a>(
         &self,
         origin: &Origin,
-        places: impl Iterator<Item = &'a KeyLocation>,
+        locations: impl Iterator<Item = &'a KeyLocation>,
         bytes_max: usize,
         section: &mut SectionWriter,
     ) -> usize {
         let mut copies = self.copies.lock();
         let mut bytes = 0;
-        let copied = places.map_while(|place| {
+        let copied = locations.map_while(|location| {
             if bytes >= bytes_max {
                 return None;
             }
-            bytes += copies.read(origin, place, section)?;
+            bytes += copies.read(origin, location, section)?;
             Some(())
         });
         copied.count()
@@ -288,8 +288,13 @@ impl KeyIndexes {
 }
 
 /// The warning about a [hidden](FoundLocations::hidden) value.
-pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &TopicName, place: KeyLocation) -> Warning {
-    let example = describe_place(who, "an older value", place);
+pub(crate) fn hidden_value_warning(
+    image: &Image,
+    who: &Principal,
+    topic: &TopicName,
+    location: KeyLocation,
+) -> Warning {
+    let example = describe_location(who, "an older value", location);
     let remedy = if image.writers_of(topic).any(|writer| image.query_of(writer).is_some()) {
         "REBUILD the table"
     } else {
@@ -300,18 +305,18 @@ pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &Topic
 }
 
 /// The warning about a row whose key another row has in another spelling.
-pub(crate) fn duplicate_warning(who: &Principal, topic: &TopicName, place: KeyLocation) -> Warning {
-    let example = describe_place(who, "one of them", place);
+pub(crate) fn duplicate_warning(who: &Principal, topic: &TopicName, location: KeyLocation) -> Warning {
+    let example = describe_location(who, "one of them", location);
     let effect = format!("{topic} has a key in two spellings, so two rows have the same primary key{example}");
     let remedy = "DELETE the key, and write its row again in one spelling";
     Warning::new(WarningCode::SplitKey, remedy).about(topic, effect)
 }
 
 /// Describes a location, except to the bearer of a ticket, to whom an offset would tell how much others write.
-fn describe_place(who: &Principal, what: &str, place: KeyLocation) -> String {
+fn describe_location(who: &Principal, what: &str, location: KeyLocation) -> String {
     if who.acts_for_ticket() {
         String::new()
     } else {
-        format!(" ({what} is at offset {} of partition {})", place.offset, place.partition)
+        format!(" ({what} is at offset {} of partition {})", location.offset, location.partition)
     }
 }

@@ -46,7 +46,7 @@ impl QueryService {
         let keys: Vec<_> = keys.iter().map(|key| self.indexes.hasher.hash(key)).collect();
         let form = IndexForm::of_keys(KeyForm::default());
         let found = self.indexes.find_at(who, topic, &form, WantedRows::Keys(&keys), Some(cut)).await?;
-        Ok(found.places.rows.iter().map(|place| place.offset).collect())
+        Ok(found.locations.rows.iter().map(|location| location.offset).collect())
     }
 }
 
@@ -88,20 +88,20 @@ async fn find(
     let keys = [service.indexes.hasher.hash(&key)];
     let mut removed = None;
     loop {
-        let FoundLocations { mut rows, hidden } = service.indexes.find_keys(who, topic, form, &keys).await?.places;
+        let FoundLocations { mut rows, hidden } = service.indexes.find_keys(who, topic, form, &keys).await?.locations;
         let warnings = hidden
             .iter()
             .take(1)
-            .map(|place| hidden_value_warning(&service.engine.image(), who, topic.name(), *place))
+            .map(|location| hidden_value_warning(&service.engine.image(), who, topic.name(), *location))
             .collect();
         // If the index names a removed record again, the key has no later one.
-        let Some(place) = rows.pop().filter(|place| Some(*place) != removed) else {
+        let Some(location) = rows.pop().filter(|location| Some(*location) != removed) else {
             return Ok(LookedUp { record: None, warnings });
         };
-        if let Some(fetched) = read(service, who, topic, place, form.clone(), key.clone()).await? {
+        if let Some(fetched) = read(service, who, topic, location, form.clone(), key.clone()).await? {
             return Ok(LookedUp { record: Some(fetched), warnings });
         }
-        removed = Some(place);
+        removed = Some(location);
     }
 }
 
@@ -110,12 +110,12 @@ async fn read(
     service: &QueryService,
     who: &Principal,
     topic: &Topic,
-    place: KeyLocation,
+    location: KeyLocation,
     mut form: KeyForm,
     key: Vec<u8>,
 ) -> Result<Option<Fetched>, FetchError> {
     let request = FetchRequest {
-        from: StartPosition::Offset(place.offset),
+        from: StartPosition::Offset(location.offset),
         max_records: 1,
         max_bytes: READ_BYTES_FREE,
         wait: Duration::ZERO,
@@ -123,7 +123,7 @@ async fn read(
         filter: None,
         form: ReadForm::Records,
     };
-    let fetched = match service.engine.fetch_from(topic, place.partition, request).await {
+    let fetched = match service.engine.fetch_from(topic, location.partition, request).await {
         Err(FetchError::BelowStart { .. } | FetchError::NoPartition { .. }) => return Ok(None),
         fetched => fetched?,
     };
@@ -131,7 +131,7 @@ async fn read(
     let is_found = move || match read.records().next() {
         Some(Ok(first)) => {
             let header = first.record.frame_header(RecordPart::Key);
-            first.offset == place.offset && first.record.key.as_ref().is_some_and(|its| form.key(its, header) == key)
+            first.offset == location.offset && first.record.key.as_ref().is_some_and(|its| form.key(its, header) == key)
         }
         // The caller reports the damage, as for any read of this offset.
         Some(Err(_)) => true,

@@ -114,6 +114,7 @@ impl<'a> Attempt<'a> {
     fn new(service: &'a QueryService, who: &'a Principal, image: Arc<Image>, text: &'a str, span: Span) -> Self {
         Self { service, who, image, used_names: BTreeSet::new(), text, span, has_planned_dependents: false }
     }
+
     async fn run(&self, plan: Plan, options: &SqlWriteOptions) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
         let mut warnings: Vec<_> = self.warnings(&plan).await.into_iter().map(Warning::advice).collect();
         warnings.extend(self.result_warnings(&plan).await);

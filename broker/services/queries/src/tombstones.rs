@@ -58,7 +58,7 @@ impl Search {
         let mut search = Self { wanted, ..self };
         let (keys, mut search) = service.processors.slices(who).run(move || (search.read_wanted(), search)).await;
         let hashes: Vec<_> = keys.iter().map(|(key, _)| indexes.hasher.hash(key)).collect();
-        let Snapshot { places, partitions, .. } = indexes.find_keys(who, topic, &search.form, &hashes).await?;
+        let Snapshot { locations, partitions, .. } = indexes.find_keys(who, topic, &search.form, &hashes).await?;
         let mut indexed_partitions = HashSet::new();
         for partition in partitions {
             let handle = &partition.reader.partition;
@@ -76,13 +76,16 @@ impl Search {
             search = read_uncommitted(service, who, topic, offsets, search, Self::add_values).await?;
         }
         let by_hash: HashMap<_, usize> = hashes.into_iter().zip(0..).collect();
-        for place in
-            places.rows.iter().chain(&places.hidden).filter(|place| indexed_partitions.contains(&place.partition))
+        for location in locations
+            .rows
+            .iter()
+            .chain(&locations.hidden)
+            .filter(|location| indexed_partitions.contains(&location.partition))
         {
-            if let Some(&index) = by_hash.get(&place.key) {
-                search.add(place.partition, index, search.wanted[index].clone());
+            if let Some(&index) = by_hash.get(&location.key) {
+                search.add(location.partition, index, search.wanted[index].clone());
             } else {
-                let offsets = (place.partition, place.offset..place.offset.advance(1));
+                let offsets = (location.partition, location.offset..location.offset.advance(1));
                 search = read_uncommitted(service, who, topic, offsets, search, Self::add_values).await?;
             }
         }

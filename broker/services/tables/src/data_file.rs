@@ -126,10 +126,10 @@ impl DataFile {
         }
     }
 
-    fn add_record(&mut self, place: RecordPlace, record: &Record) -> Result<(), TableError> {
+    fn add_record(&mut self, location: RecordPlace, record: &Record) -> Result<(), TableError> {
         self.text.clear();
         let Some((decoder, value)) = self.decoder.as_mut().zip(record.value.as_deref()) else {
-            return self.writer.push(place, record);
+            return self.writer.push(location, record);
         };
         let text =
             match decoder.decode(RecordPart::Value, value, record.frame_header(RecordPart::Value), &mut self.text) {
@@ -137,7 +137,7 @@ impl DataFile {
                 Ok(None) => Ok(Some(value)),
                 Err(fault) => Err(fault.to_string()),
             };
-        self.writer.push_decoded(place, record, text)
+        self.writer.push_decoded(location, record, text)
     }
 
     /// Counts a record, and reserves more memory when it is needed. Without it, the file ends early.

@@ -184,8 +184,8 @@ fn evaluate(expression: &str, all: &[Limit]) -> u64 {
     let expression = expression.trim();
     // The weakest operator first, at its last place outside of parentheses.
     for operator in ["<<", "-", "*"] {
-        let mut places = expression.rmatch_indices(operator).map(|(at, _)| expression.split_at(at));
-        if let Some((left, right)) = places.find(|(left, _)| left.matches('(').count() == left.matches(')').count()) {
+        let mut splits = expression.rmatch_indices(operator).map(|(at, _)| expression.split_at(at));
+        if let Some((left, right)) = splits.find(|(left, _)| left.matches('(').count() == left.matches(')').count()) {
             let left = evaluate(left, all);
             let right = evaluate(&right[operator.len()..], all);
             return match operator {

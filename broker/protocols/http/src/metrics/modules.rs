@@ -40,9 +40,9 @@ impl ModuleMetrics {
             .flat_map(|(module, own)| (0_usize..).zip(own).map(move |(rank, counter)| (rank, module, counter)));
         let mut ranked: Vec<_> = ranked.collect();
         ordered::sort(&mut ranked);
-        let totals = ranked.into_iter().enumerate().map(|(place, (_, module, (name, count)))| {
+        let totals = ranked.into_iter().enumerate().map(|(index, (_, module, (name, count)))| {
             // The text format has no escape for most control characters.
-            let has_series = place < METRIC_NAMES_MAX && !name.contains(char::is_control);
+            let has_series = index < METRIC_NAMES_MAX && !name.contains(char::is_control);
             let labels = if has_series { [module.as_str(), name.as_str()] } else { [""; 2] };
             ((module.clone(), name.clone()), labels, *count)
         });

@@ -61,9 +61,9 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Declares parameters for the OpenAPI document. [`RegistryParams`] and the extractors of paths read them.
 macro_rules! parameters {
-    ($($name:ident in $place:ident { $($fields:tt)+ })+) => {$(
+    ($($name:ident in $location:ident { $($fields:tt)+ })+) => {$(
         #[derive(IntoParams)]
-        #[into_params(parameter_in = $place, rename_all = "camelCase")]
+        #[into_params(parameter_in = $location, rename_all = "camelCase")]
         #[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
         struct $name { $($fields)+ }
     )+};

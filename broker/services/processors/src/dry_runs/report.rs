@@ -58,30 +58,36 @@ impl Report {
         history_of: &dyn Fn(usize) -> (usize, &'a History),
     ) {
         let trace = tally.trace.as_mut().expect("a dry run has a trace");
-        for Failure { place, key, timer, reason, stopped_by } in trace.failures.drain(..) {
+        for Failure { position, key, timer, reason, stopped_by } in trace.failures.drain(..) {
             if self.fits(reason.len() + key.as_ref().map_or(0, String::len)) {
-                let (_, History { topic, partition, .. }) = history_of(place.input);
+                let (_, History { topic, partition, .. }) = history_of(position.input);
                 let topic = topic.name().to_string();
                 let partition = partition.0;
-                let offset = place.offset.0;
+                let offset = position.offset.0;
                 let timer = timer.map(|timer| timer.0);
                 self.result.failed.push(DryRunFailure { topic, partition, offset, key, timer, reason, stopped_by });
             }
         }
-        for LateRecord { place, key, time } in trace.late.drain(..) {
+        for LateRecord { position, key, time } in trace.late.drain(..) {
             if self.fits(key.len()) {
-                let (_, History { topic, partition, .. }) = history_of(place.input);
+                let (_, History { topic, partition, .. }) = history_of(position.input);
                 let topic = topic.name().to_string();
                 let partition = partition.0;
-                self.result.late.push(DryRunLateRecord { topic, partition, offset: place.offset.0, key, time: time.0 });
+                self.result.late.push(DryRunLateRecord {
+                    topic,
+                    partition,
+                    offset: position.offset.0,
+                    key,
+                    time: time.0,
+                });
             }
         }
-        for ((_, timestamp, record), Cause { place, subject, output }) in
+        for ((_, timestamp, record), Cause { position, subject, output }) in
             records.into_iter().zip(trace.causes.drain(..))
         {
-            let (index, history) = history_of(place.input);
+            let (index, history) = history_of(position.input);
             let (id, key_bytes) = match subject {
-                Subject::Record => (RowId::Output(index, place.offset), 0),
+                Subject::Record => (RowId::Output(index, position.offset), 0),
                 Subject::Timer(key) => (RowId::Timer(timestamp, key.clone()), key.len()),
                 Subject::Window(key, window) => (RowId::Window(key, window), 0),
             };
@@ -92,7 +98,7 @@ impl Report {
                     topic,
                     source: history.topic.name().clone(),
                     partition: history.partition,
-                    offset: place.offset,
+                    offset: position.offset,
                     timestamp,
                     record,
                     decoded: [None, None],

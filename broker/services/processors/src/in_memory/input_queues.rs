@@ -146,7 +146,7 @@ impl Merged {
     /// The record of the output with this offset; the last one for an output that is gone.
     pub(super) fn place_of(&self, offset: Offset) -> InputOffset {
         let origin = offset.0.checked_sub(self.before).and_then(|index| self.origins.get(index as usize));
-        origin.map_or(self.last, |(place, _)| *place)
+        origin.map_or(self.last, |(position, _)| *position)
     }
 }
 

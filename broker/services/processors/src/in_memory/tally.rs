@@ -48,9 +48,9 @@ pub(crate) struct InputOffset {
     pub(crate) offset: Offset,
 }
 
-/// A record or a timer that has failed. A timer has the place of the last record.
+/// A record or a timer that has failed. A timer has the position of the last record.
 pub(crate) struct Failure {
-    pub(crate) place: InputOffset,
+    pub(crate) position: InputOffset,
     /// The key, or `None` for a failure in the steps.
     pub(crate) key: Option<String>,
     pub(crate) timer: Option<Timestamp>,
@@ -60,7 +60,7 @@ pub(crate) struct Failure {
 
 /// A record that came too late for a window.
 pub(crate) struct LateRecord {
-    pub(crate) place: InputOffset,
+    pub(crate) position: InputOffset,
     pub(crate) key: String,
     /// The record's event time.
     pub(crate) time: Timestamp,
@@ -69,7 +69,7 @@ pub(crate) struct LateRecord {
 /// The record that has caused a result.
 #[derive(Clone)]
 pub(crate) struct Cause {
-    pub(crate) place: InputOffset,
+    pub(crate) position: InputOffset,
     pub(crate) subject: Subject,
     /// The index of a stateful module's output; none for the sink.
     pub(crate) output: Option<usize>,
@@ -86,8 +86,8 @@ pub(crate) enum Subject {
 }
 
 impl Cause {
-    pub(super) fn of_record(place: InputOffset) -> Self {
-        Self { place, subject: Subject::Record, output: None }
+    pub(super) fn of_record(position: InputOffset) -> Self {
+        Self { position, subject: Subject::Record, output: None }
     }
 }
 
@@ -163,14 +163,14 @@ impl Tally {
     /// If a query is beyond a limit.
     pub(super) fn reject(
         &mut self,
-        place: InputOffset,
+        position: InputOffset,
         key: Option<&str>,
         timer: Option<Timestamp>,
         rejection: &Rejection,
     ) -> Result<(), RunError> {
         if let Some(trace) = &mut self.trace {
             trace.failures.push(Failure {
-                place,
+                position,
                 key: key.map(str::to_owned),
                 timer,
                 reason: rejection.reason.clone(),
@@ -178,7 +178,7 @@ impl Tally {
             });
             return Ok(());
         }
-        let location = self.locate(place);
+        let location = self.locate(position);
         if rejection.is_too_large {
             let (topic, partition, offset) = location;
             return Err(RunError::TooLarge(format!(

@@ -27,8 +27,8 @@ pub(crate) fn handled_inputs(handled: Vec<WaitingRecord>) -> Option<Vec<Output>>
 
 /// The place of a waiting record in its source.
 pub(crate) fn location_of(record: &WaitingRecord) -> RecordLocation {
-    let place = record.place();
-    (TopicName::new(place.topic).expect("it is the name of a source"), place.partition, place.offset)
+    let location = record.place();
+    (TopicName::new(location.topic).expect("it is the name of a source"), location.partition, location.offset)
 }
 
 /// An emitted record with all its parts. `inputs` is what the operator got. It copies no key and no value.

@@ -20,7 +20,7 @@ use crate::tasks::view::differences::WrittenRows;
 /// What a difference takes besides its key and value.
 const ENTRY_BYTES: usize = 96;
 /// A stored row begins with its offset and its timestamp, which make no difference.
-const PLACE_BYTES: usize = 16;
+const POSITION_BYTES: usize = 16;
 
 /// The version of the table to which a row belongs.
 #[derive(Clone, Copy)]
@@ -67,7 +67,7 @@ impl Comparison {
     /// Adds the next record of a side, for a table whose headers and times do not count. It does not block, so the
     /// caller must [`spill`](Self::spill) when it [is full](Self::is_full).
     pub fn add_value(&mut self, side: Side, key: &[u8], value: Option<&[u8]>) {
-        self.push(side, key, [0; PLACE_BYTES], value, &[]);
+        self.push(side, key, [0; POSITION_BYTES], value, &[]);
     }
 
     /// Whether the records exceed their memory.
@@ -103,14 +103,14 @@ impl Comparison {
         let last: hashbrown::HashMap<&[u8], &Row> =
             rows.iter().filter_map(|row| Some((row.record.key.as_deref()?, row))).collect();
         for (key, Row { offset, timestamp, record }) in last {
-            let mut place = [0; PLACE_BYTES];
-            place[..8].copy_from_slice(&offset.0.to_be_bytes());
-            place[8..].copy_from_slice(&timestamp.0.to_be_bytes());
+            let mut position = [0; POSITION_BYTES];
+            position[..8].copy_from_slice(&offset.0.to_be_bytes());
+            position[8..].copy_from_slice(&timestamp.0.to_be_bytes());
             let headers = match record.headers.as_slice() {
                 [] => Vec::new(),
                 headers => serde_json::to_vec(headers).expect("plain data has a JSON form"),
             };
-            self.push(side, key, place, record.value.as_deref(), &headers);
+            self.push(side, key, position, record.value.as_deref(), &headers);
         }
         if self.is_full() { self.spill() } else { Ok(()) }
     }
@@ -146,11 +146,11 @@ impl Comparison {
     }
 
     /// A tombstone has only its place.
-    fn push(&mut self, side: Side, key: &[u8], place: [u8; PLACE_BYTES], value: Option<&[u8]>, headers: &[u8]) {
+    fn push(&mut self, side: Side, key: &[u8], position: [u8; POSITION_BYTES], value: Option<&[u8]>, headers: &[u8]) {
         let key = [key, &[side as u8]];
         match value {
-            Some(value) => self.rows.push(&key, &[&place, &(value.len() as u64).to_be_bytes(), value, headers]),
-            None => self.rows.push(&key, &[&place]),
+            Some(value) => self.rows.push(&key, &[&position, &(value.len() as u64).to_be_bytes(), value, headers]),
+            None => self.rows.push(&key, &[&position]),
         }
     }
 
@@ -166,7 +166,7 @@ impl Comparison {
 impl Pair {
     fn count(&self, changes: &mut RowChanges) {
         // A tombstone has only its place.
-        let [old, new] = self.rows.each_ref().map(|row| row.get(PLACE_BYTES..).unwrap_or_default());
+        let [old, new] = self.rows.each_ref().map(|row| row.get(POSITION_BYTES..).unwrap_or_default());
         match (old, new) {
             _ if old == new => {}
             ([], _) => changes.added += 1,
@@ -177,7 +177,7 @@ impl Pair {
 
     fn difference(&self, tail: Offset, written: WrittenRows) -> Option<(Timestamp, Record)> {
         let [old, new] = &self.rows;
-        if written == WrittenRows::Changed && old.get(PLACE_BYTES..) == new.get(PLACE_BYTES..) {
+        if written == WrittenRows::Changed && old.get(POSITION_BYTES..) == new.get(POSITION_BYTES..) {
             return None;
         }
         let new = decode(&self.key, new);

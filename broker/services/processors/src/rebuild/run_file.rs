@@ -34,18 +34,18 @@ impl RunFile {
 
     pub(super) fn append(&mut self, block: &[u8]) -> Result<BlockPlace, FileError> {
         let len = u32::try_from(block.len()).expect("a record is smaller than a batch");
-        let place = BlockPlace { position: self.len, len, checksum: crc32c(block) };
-        self.file.write_at(&[IoSlice::new(block)], place.position).map_err(file_error)?;
+        let location = BlockPlace { position: self.len, len, checksum: crc32c(block) };
+        self.file.write_at(&[IoSlice::new(block)], location.position).map_err(file_error)?;
         self.len += u64::from(len);
-        Ok(place)
+        Ok(location)
     }
 
     /// Replaces the content of `block`.
-    pub(super) fn read(&self, place: BlockPlace, block: &mut Vec<u8>) -> Result<(), FileError> {
-        block.resize(place.len as usize, 0);
-        let len = self.file.read_at(block, place.position).map_err(file_error)?;
-        if len != block.len() || crc32c(block) != place.checksum {
-            return Err(FileError::Failed(format!("the block at byte {} is damaged", place.position)));
+    pub(super) fn read(&self, location: BlockPlace, block: &mut Vec<u8>) -> Result<(), FileError> {
+        block.resize(location.len as usize, 0);
+        let len = self.file.read_at(block, location.position).map_err(file_error)?;
+        if len != block.len() || crc32c(block) != location.checksum {
+            return Err(FileError::Failed(format!("the block at byte {} is damaged", location.position)));
         }
         Ok(())
     }

@@ -112,7 +112,7 @@ impl SortedRuns {
     }
 
     fn write_run(&mut self, file: &mut RunFile) -> Result<(), FileError> {
-        let mut places = Vec::new();
+        let mut locations = Vec::new();
         let mut block = Vec::with_capacity(BLOCK_BYTES + INLINE_BYTES_MAX);
         for (index, (_, start)) in self.slots.iter().enumerate() {
             let Entry { key, value, .. } = Entry::at(&self.buffer, *start);
@@ -122,12 +122,12 @@ impl SortedRuns {
                 block.extend_from_slice(&self.buffer[*start..][..HEAD_BYTES + key.len() + value.len()]);
             }
             if block.len() >= BLOCK_BYTES || index + 1 == self.slots.len() {
-                places.push(file.append(&block)?);
+                locations.push(file.append(&block)?);
                 block.clear();
             }
         }
-        if !places.is_empty() {
-            self.runs.push(places);
+        if !locations.is_empty() {
+            self.runs.push(locations);
         }
         Ok(())
     }
@@ -144,8 +144,8 @@ impl Cursor {
     fn advance(&mut self, file: &RunFile, bytes: usize) -> Result<bool, FileError> {
         self.at += bytes;
         if self.at == self.block.len() {
-            let Some(place) = self.rest.next() else { return Ok(false) };
-            file.read(place, &mut self.block)?;
+            let Some(location) = self.rest.next() else { return Ok(false) };
+            file.read(location, &mut self.block)?;
             self.at = 0;
         }
         self.rank = rank(self.entry().key);

@@ -118,12 +118,12 @@ impl Change<'_> {
         let hashes: Vec<_> = group.iter().map(|row| row.hash).collect();
         let form = IndexForm::of_keys(self.form.clone());
         let found = self.service.indexes.find(self.who, &self.topic, &form, WantedRows::Keys(&hashes));
-        let Snapshot { places, partitions, .. } = found.await?;
-        let current: HashMap<_, _> = places.rows.iter().map(|location| (location.key, location.at())).collect();
+        let Snapshot { locations, partitions, .. } = found.await?;
+        let current: HashMap<_, _> = locations.rows.iter().map(|location| (location.key, location.at())).collect();
         let changed =
             group.extract_if(.., |row| current.get(&row.hash).copied() != row.old.map(|old| (row.partition, old)));
         outdated.extend(changed.map(|row| row.key));
-        if !places.hidden.is_empty() {
+        if !locations.hidden.is_empty() {
             if self.returning.is_some() {
                 return Err(self.split_key());
             }
@@ -164,7 +164,7 @@ impl Change<'_> {
         let accepted_until = stored_rows.flat_map(|row| &row.records).filter_map(|new| new.timestamp).max();
         let request = ProduceRequest { records, once, accepted_until, ..ProduceRequest::default() };
         match self.append(request, from).await? {
-            Appended::Stored(places) if self.returning.is_some() => self.keep_returned(group, &places),
+            Appended::Stored(locations) if self.returning.is_some() => self.keep_returned(group, &locations),
             Appended::Stored(_) => {}
             Appended::Conflict(end) => {
                 wait_for_bound(partition, Isolation::ReadUncommitted, end, leader_deadline()).await;
@@ -211,8 +211,8 @@ impl Change<'_> {
     }
 
     /// A row that is not deleted has one record, so it has the location with its index.
-    fn keep_returned(&mut self, group: &mut [Replacement], places: &[Placed]) {
-        for (row, placed) in group.iter_mut().zip(places) {
+    fn keep_returned(&mut self, group: &mut [Replacement], locations: &[Placed]) {
+        for (row, placed) in group.iter_mut().zip(locations) {
             let (offset, StoredRow { record, timestamp }) = match row.deleted.take() {
                 Some(deleted) => (row.old, deleted),
                 None => {
@@ -240,9 +240,9 @@ impl Change<'_> {
         };
         let produced = engine.produce_for_client(self.who, self.topic.name(), request).await?;
         match produced.records.into_iter().collect::<Result<Vec<_>, _>>() {
-            Ok(places) => {
+            Ok(locations) => {
                 engine.access().meter(self.who).charge(Quota::BytesIn, bytes);
-                Ok(Appended::Stored(places))
+                Ok(Appended::Stored(locations))
             }
             Err(error) => error.next_offset().map(Appended::Conflict).ok_or(QueryCause::Store(error)),
         }

@@ -45,7 +45,7 @@ pub(super) struct ChangedRow {
     pub(super) record: Record,
 }
 
-type RowsByPlace = HashMap<(PartitionIndex, Offset), ChangedRow>;
+type RowsByLocation = HashMap<(PartitionIndex, Offset), ChangedRow>;
 
 impl Returning {
     /// Plans the query and checks its permissions, so that a mistake changes no row. None without `RETURNING`.
@@ -72,8 +72,8 @@ impl Returning {
     }
 
     /// Adds rows that an append has stored at these locations, perhaps in an earlier attempt of the request.
-    pub(crate) fn add_stored(&mut self, places: impl IntoIterator<Item = (PartitionIndex, Offset)>) {
-        self.stored.extend(places);
+    pub(crate) fn add_stored(&mut self, locations: impl IntoIterator<Item = (PartitionIndex, Offset)>) {
+        self.stored.extend(locations);
     }
 
     /// Runs the query, after the statement has changed its rows.
@@ -126,10 +126,10 @@ impl Returning {
         refresh_marks(self.topic.state_full().partitions()).await?;
         let mut sorted = self.stored.clone();
         sorted.sort_unstable();
-        let mut found = RowsByPlace::new();
-        for places in sorted.chunk_by(|location, next| location.0 == next.0) {
-            let (partition, first) = places[0];
-            let offsets = (partition, first..places[places.len() - 1].1.advance(1));
+        let mut found = RowsByLocation::new();
+        for locations in sorted.chunk_by(|location, next| location.0 == next.0) {
+            let (partition, first) = locations[0];
+            let offsets = (partition, first..locations[locations.len() - 1].1.advance(1));
             found = read_uncommitted(service, who, &self.topic, offsets, found, add_fetched).await?;
         }
         for location in &self.stored {
@@ -159,7 +159,7 @@ pub(super) fn sections_of(topic: &Topic, rows: &[ChangedRow]) -> Vec<CallSection
     sections.collect()
 }
 
-fn add_fetched(found: &mut RowsByPlace, fetched: &Fetched) {
+fn add_fetched(found: &mut RowsByLocation, fetched: &Fetched) {
     let partition = fetched.partition;
     for stored in fetched.records().flatten() {
         let row = ChangedRow { partition, offset: stored.offset, timestamp: stored.timestamp, record: stored.record };

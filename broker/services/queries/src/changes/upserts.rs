@@ -143,7 +143,7 @@ impl Change<'_> {
 
     /// Returns the keys that another writer has changed meanwhile.
     async fn try_rows(&mut self, rows: &[&ProposedRow], updates: bool) -> Result<BTreeSet<Vec<u8>>, QueryCause> {
-        let mut existing = self.current_places(rows.iter().map(|row| &row.key).collect()).await?;
+        let mut existing = self.current_locations(rows.iter().map(|row| &row.key).collect()).await?;
         let appends =
             self.place_new_rows(rows.iter().copied().filter(|row| !existing.contains_key(&row.key)).collect());
         let mut outdated = BTreeSet::new();
@@ -157,7 +157,7 @@ impl Change<'_> {
             selected = rows;
             selected.retain(|row| existing.remove(&row.key).is_some());
             // The other rows fail the condition, unless the query has missed them because they were deleted.
-            let now = self.current_places(existing.keys().collect()).await?;
+            let now = self.current_locations(existing.keys().collect()).await?;
             existing.retain(|key, location| now.get(key) != Some(&*location));
             outdated.extend(existing.into_keys());
             if self.changed_rows == 0 {
@@ -183,7 +183,7 @@ impl Change<'_> {
     }
 
     /// The locations of those keys that have a row.
-    async fn current_places(&self, keys: Vec<&Vec<u8>>) -> Result<BTreeMap<Vec<u8>, KeyLocation>, QueryCause> {
+    async fn current_locations(&self, keys: Vec<&Vec<u8>>) -> Result<BTreeMap<Vec<u8>, KeyLocation>, QueryCause> {
         if keys.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -193,16 +193,16 @@ impl Change<'_> {
         let wanted =
             if form.can_have_duplicates() { WantedRows::Spellings(&hashes) } else { WantedRows::Keys(&hashes) };
         let form = IndexForm::of_keys(form);
-        let Snapshot { places, other_spelling, .. } =
+        let Snapshot { locations, other_spelling, .. } =
             self.service.indexes.find(self.who, &self.topic, &form, wanted).await?;
         // The leader compares bytes, so it would not notice that such a producer has just created the row.
         if let Some(location) = other_spelling {
             return Err(self.spelling_refusal(location).await?);
         }
-        if !places.hidden.is_empty() {
+        if !locations.hidden.is_empty() {
             return Err(self.split_key());
         }
-        Ok(places.rows.into_iter().map(|location| (by_hash[&location.key].clone(), location)).collect())
+        Ok(locations.rows.into_iter().map(|location| (by_hash[&location.key].clone(), location)).collect())
     }
 
     /// The error for a table that has a key in another spelling at this location.

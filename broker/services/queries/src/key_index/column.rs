@@ -28,7 +28,7 @@ pub(super) struct Candidates {
 pub(super) struct Candidate {
     pub(super) value: RouteValue,
     pub(super) rank: Rank,
-    pub(super) place: KeyLocation,
+    pub(super) location: KeyLocation,
 }
 
 type Position = (RouteValue, Rank, PartitionIndex, Offset);
@@ -60,7 +60,7 @@ impl Candidates {
     }
 
     pub(super) fn insert(&mut self, candidate: Candidate) {
-        self.keys.insert(candidate.position(), candidate.place.key);
+        self.keys.insert(candidate.position(), candidate.location.key);
     }
 
     pub(super) fn remove(&mut self, candidate: Candidate) {
@@ -70,7 +70,7 @@ impl Candidates {
     pub(super) fn retain(&mut self, is_kept: &dyn Fn(&KeyLocation) -> bool) {
         self.keys.retain(|position, key| {
             cancellation_point();
-            is_kept(&Candidate::new(*position, *key).place)
+            is_kept(&Candidate::new(*position, *key).location)
         });
         self.kept = self.keys.len();
     }
@@ -87,7 +87,7 @@ impl Candidates {
         let mut gone = Vec::new();
         for candidate in self.of(value, ranks) {
             cancellation_point();
-            if !is_row(&candidate.place) {
+            if !is_row(&candidate.location) {
                 gone.push(candidate);
             } else if !visit(candidate) {
                 break;
@@ -101,10 +101,10 @@ impl Candidates {
 
 impl Candidate {
     fn new((value, rank, partition, offset): Position, key: KeyHash) -> Self {
-        Self { value, rank, place: KeyLocation { key, partition, offset } }
+        Self { value, rank, location: KeyLocation { key, partition, offset } }
     }
 
     fn position(&self) -> Position {
-        (self.value, self.rank, self.place.partition, self.place.offset)
+        (self.value, self.rank, self.location.partition, self.location.offset)
     }
 }

@@ -54,10 +54,15 @@ impl Origin {
 }
 
 impl RowCopies {
-    /// Adds the row at a place to a section. Returns its size, or none if there is no copy.
-    pub(super) fn read(&mut self, origin: &Origin, place: &KeyLocation, section: &mut SectionWriter) -> Option<usize> {
-        let copy = self.rows.get_mut(&(origin.topic, place.key))?;
-        if copy.offset != place.offset || !copy.is_of(origin) {
+    /// Adds the row at a location to a section. Returns its size, or none if there is no copy.
+    pub(super) fn read(
+        &mut self,
+        origin: &Origin,
+        location: &KeyLocation,
+        section: &mut SectionWriter,
+    ) -> Option<usize> {
+        let copy = self.rows.get_mut(&(origin.topic, location.key))?;
+        if copy.offset != location.offset || !copy.is_of(origin) {
             return None;
         }
         self.clock += 1;

@@ -85,8 +85,8 @@ impl KeyLocation {
 }
 
 impl FoundLocations {
-    pub(super) fn add(&mut self, place: KeyLocation, is_row: bool) {
-        if is_row { self.rows.push(place) } else { self.hidden.push(place) }
+    pub(super) fn add(&mut self, location: KeyLocation, is_row: bool) {
+        if is_row { self.rows.push(location) } else { self.hidden.push(location) }
     }
 }
 
@@ -108,8 +108,8 @@ impl Entries {
     }
 
     /// Whether this is the last record of its key in its partition.
-    pub(super) fn has(&self, place: &KeyLocation) -> bool {
-        self.of_key(place.key).any(|entry| (entry.partition, entry.offset) == place.at())
+    pub(super) fn has(&self, location: &KeyLocation) -> bool {
+        self.of_key(location.key).any(|entry| (entry.partition, entry.offset) == location.at())
     }
 
     /// Whether the table has grown enough to pay for a pass that removes entries.
@@ -139,7 +139,7 @@ impl Entries {
     }
 
     /// Returns the locations of some keys, or of all keys.
-    pub(super) fn places(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> FoundLocations {
+    pub(super) fn locations(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> FoundLocations {
         let mut found = FoundLocations::default();
         match keys {
             Some(keys) => {
@@ -158,10 +158,10 @@ impl Entries {
     }
 
     fn add_place(&self, entry: &Entry, log_starts: &[Offset], found: &mut FoundLocations) {
-        if let Some(place) = entry.place()
+        if let Some(location) = entry.location()
             && entry.is_from(log_starts)
         {
-            found.add(place, self.last(entry.key, log_starts).is_some_and(|last| std::ptr::eq(last, entry)));
+            found.add(location, self.last(entry.key, log_starts).is_some_and(|last| std::ptr::eq(last, entry)));
         }
     }
 
@@ -177,7 +177,7 @@ impl Entry {
         self.offset >= offsets[self.partition.0 as usize]
     }
 
-    pub(super) fn place(&self) -> Option<KeyLocation> {
+    pub(super) fn location(&self) -> Option<KeyLocation> {
         (!self.is_tombstone).then_some(KeyLocation { key: self.key, partition: self.partition, offset: self.offset })
     }
 }

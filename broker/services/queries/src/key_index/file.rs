@@ -27,7 +27,7 @@ const CANDIDATES: u8 = 2;
 /// The approximate bytes that a new key adds to the file, and the size of a page, which a write copies to change it.
 const KEY_BYTES: u64 = 128;
 const PAGE_BYTES: u64 = 4096;
-/// A sweep removes places in sorted runs of this length.
+/// A sweep removes locations in sorted runs of this length.
 const SWEPT_PLACES_MAX: usize = 16 << 10;
 
 /// The file of one index.
@@ -42,7 +42,7 @@ pub(super) struct IndexFile {
     deleted_end: Vec<u8>,
 }
 
-/// A scan of all rows. It reads the places in pages, and keeps those that were the last of their key at its start.
+/// A scan of all rows. It reads the locations in pages, and keeps those that were the last of their key at its start.
 #[derive(Clone)]
 pub(super) struct FileScan {
     file: Arc<SharedFile>,
@@ -58,7 +58,7 @@ struct SharedFile(Option<(PagedFile, oneshot::Sender<PagedFile>)>);
 #[derive(Clone, Copy, Default)]
 struct Counts {
     versions: usize,
-    places: usize,
+    locations: usize,
     candidates: usize,
 }
 
@@ -69,7 +69,7 @@ struct Update<'a> {
     scans: &'a [Arc<View>],
     dropped_ends: &'a [Offset],
     counts: &'a mut Counts,
-    /// The places of the removed versions. They are removed together, in order.
+    /// The locations of the removed versions. They are removed together, in order.
     gone: Vec<(Pass, Offset)>,
 }
 
@@ -99,7 +99,7 @@ impl IndexFile {
         self.file.memory_bytes()
     }
 
-    /// Some of them may have lost their place.
+    /// Some of them may have lost their location.
     pub(super) fn has_candidates(&self) -> bool {
         self.counts.candidates > 0
     }
@@ -131,25 +131,25 @@ impl IndexFile {
         })
     }
 
-    /// Stores the candidates of the entries that were just [added](Self::add). When half of all have lost their place,
-    /// removes these.
+    /// Stores the candidates of the entries that were just [added](Self::add). When half of all have lost their
+    /// location, removes these.
     pub(super) fn add_candidates(&mut self, candidates: &Candidates, now: &View) -> Result<(), FileError> {
         let new = candidates.iter().len();
         if new == 0 {
             return Ok(());
         }
         self.deleted_end = vec![CANDIDATES];
-        let must_sweep = self.counts.candidates + new > 2 * self.counts.places;
+        let must_sweep = self.counts.candidates + new > 2 * self.counts.locations;
         let file = &**self.file;
         let count = &mut self.counts.candidates;
         file.write(&mut |writer| {
             if must_sweep {
                 *count -= sweep_candidates(file, writer)?;
             }
-            for Candidate { value, rank, place } in candidates.iter() {
+            for Candidate { value, rank, location } in candidates.iter() {
                 cancellation_point();
-                let at = (now.0[place.partition.0 as usize].pass, place.offset);
-                writer.set(&candidate_key(value, rank, at), Some(&place.key.to_bytes()))?;
+                let at = (now.0[location.partition.0 as usize].pass, location.offset);
+                writer.set(&candidate_key(value, rank, at), Some(&location.key.to_bytes()))?;
             }
             *count += new;
             Ok(())
@@ -174,9 +174,9 @@ impl IndexFile {
             let (pass, offset) = place_in_candidate(at);
             let partition = now.0.iter().position(|span| span.pass == pass && span.offsets.start <= offset);
             let Some(partition) = partition.map(|index| PartitionIndex(index as u32)) else { return Continue(()) };
-            let place = KeyLocation { key: KeyHash::from_bytes(field(key, 0)), partition, offset };
+            let location = KeyLocation { key: KeyHash::from_bytes(field(key, 0)), partition, offset };
             let rank = Rank(u64::from_be_bytes(field(at, 9)));
-            if visit(Candidate { value, rank, place }) { Continue(()) } else { Break(()) }
+            if visit(Candidate { value, rank, location }) { Continue(()) } else { Break(()) }
         })
     }
 
@@ -189,8 +189,8 @@ impl IndexFile {
         let mut found = Ok(None);
         self.file.scan(&self.deleted_end, &mut |at, key| {
             at.clone_into(&mut last);
-            let places = self.places(&[KeyHash::from_bytes(field(key, 0))], later, now);
-            found = places.map(|places| places.rows.first().or(places.hidden.first()).copied());
+            let locations = self.locations(&[KeyHash::from_bytes(field(key, 0))], later, now);
+            found = locations.map(|locations| locations.rows.first().or(locations.hidden.first()).copied());
             if matches!(found, Ok(None)) { Continue(()) } else { Break(()) }
         })?;
         self.deleted_end = last;
@@ -198,7 +198,7 @@ impl IndexFile {
     }
 
     /// Returns the locations of some keys. `later` has the entries that the file lacks.
-    pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<FoundLocations, FileError> {
+    pub(super) fn locations(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<FoundLocations, FileError> {
         let mut found = FoundLocations::default();
         for &key in keys {
             cancellation_point();
@@ -222,7 +222,7 @@ impl IndexFile {
         let view = Arc::new(view);
         self.scans.retain(|scan| scan.strong_count() > 0);
         self.scans.push(Arc::downgrade(&view));
-        FileScan { file: self.file.clone(), view, next: (PartitionIndex(0), Offset(0)), left: self.counts.places }
+        FileScan { file: self.file.clone(), view, next: (PartitionIndex(0), Offset(0)), left: self.counts.locations }
     }
 }
 
@@ -236,27 +236,28 @@ impl FileScan {
         let (partition, next) = self.next;
         let Some(span) = self.view.0.get(partition.0 as usize) else { return Ok(FoundLocations::default()) };
         let end = place_key((span.pass, span.offsets.end));
-        let mut places = Vec::new();
+        let mut locations = Vec::new();
         self.file.scan(&place_key((span.pass, span.offsets.start.max(next))), &mut |at, key| {
-            if at >= &end[..] || places.len() == count {
+            if at >= &end[..] || locations.len() == count {
                 return Break(());
             }
             let offset = Offset(u64::from_be_bytes(field(at, 5)));
-            places.push(KeyLocation { key: KeyHash::from_bytes(field(key, 0)), partition, offset });
+            locations.push(KeyLocation { key: KeyHash::from_bytes(field(key, 0)), partition, offset });
             Continue(())
         })?;
-        self.left = self.left.saturating_sub(places.len());
-        self.next = match places.last() {
-            Some(last) if places.len() == count => (partition, last.offset.advance(1)),
+        self.left = self.left.saturating_sub(locations.len());
+        self.next = match locations.last() {
+            Some(last) if locations.len() == count => (partition, last.offset.advance(1)),
             _ => (PartitionIndex(partition.0 + 1), Offset(0)),
         };
-        let mut found = FoundLocations { rows: Vec::with_capacity(places.len()), hidden: Vec::new() };
-        for place in places {
+        let mut found = FoundLocations { rows: Vec::with_capacity(locations.len()), hidden: Vec::new() };
+        for location in locations {
             cancellation_point();
-            let versions = read_versions(&self.file, place.key)?;
-            let own = self.view.values_of(&versions).find(|(value, _)| (value.partition, value.offset) == place.at());
+            let versions = read_versions(&self.file, location.key)?;
+            let own =
+                self.view.values_of(&versions).find(|(value, _)| (value.partition, value.offset) == location.at());
             if let Some((_, is_row)) = own {
-                found.add(place, is_row);
+                found.add(location, is_row);
             }
         }
         Ok(found)
@@ -283,12 +284,12 @@ impl Drop for SharedFile {
 impl Update<'_> {
     fn add(mut self, file: &PagedFile, entries: &Entries) -> Result<(), FileError> {
         let mut entries: Vec<_> = entries.iter().collect();
-        // The places come first, because a version that is not kept removes its place again.
+        // The locations come first, because a version that is not kept removes its location again.
         entries.sort_unstable_by_key(|entry| (entry.partition, entry.offset));
         for entry in entries.iter().filter(|entry| !entry.is_tombstone) {
             cancellation_point();
             self.writer.set(&place_key(version_of(entry, self.now).at()), Some(&entry.key.to_bytes()))?;
-            self.counts.places += 1;
+            self.counts.locations += 1;
         }
         self.counts.versions += entries.len();
         entries.sort_unstable_by_key(|entry| entry.key);
@@ -359,7 +360,7 @@ impl Update<'_> {
     }
 
     fn remove_places(&mut self) -> Result<(), FileError> {
-        self.counts.places -= self.gone.len();
+        self.counts.locations -= self.gone.len();
         self.gone.sort_unstable();
         for at in self.gone.drain(..) {
             cancellation_point();
@@ -369,7 +370,7 @@ impl Update<'_> {
     }
 }
 
-/// Removes the candidates whose places are gone, and returns their number.
+/// Removes the candidates whose locations are gone, and returns their number.
 fn sweep_candidates(file: &PagedFile, writer: &mut dyn FileWriter) -> Result<usize, FileError> {
     let mut removed = 0;
     let mut swept = Ok(());

@@ -22,11 +22,11 @@ use super::replaced::ReplacedLocations;
 use crate::memory::Share;
 use crate::reader::Reader;
 
-/// The minutes take at most this part (1/N) of an index's memory, and so do the replaced places. They never move to the
-/// file.
+/// The minutes take at most this part (1/N) of an index's memory, and so do the replaced locations. They never move to
+/// the file.
 const UNMOVED_PART: usize = 16;
 
-/// The places of some rows, and their [bound](WantedRanks::bound).
+/// The locations of some rows, and their [bound](WantedRanks::bound).
 type FoundRows = (FoundLocations, Option<Rank>);
 
 pub(super) struct KeyIndex {
@@ -175,8 +175,8 @@ impl KeyIndex {
                 Some(Route::All | Route::Nobody) | None => continue,
             };
             let rank = order.map_or(Rank::ALWAYS_READ, Rank::of_record);
-            let place = KeyLocation { key, partition: record.partition, offset: record.offset };
-            self.candidates.insert(Candidate { value, rank, place });
+            let location = KeyLocation { key, partition: record.partition, offset: record.offset };
+            self.candidates.insert(Candidate { value, rank, location });
         }
         Ok(())
     }
@@ -213,7 +213,7 @@ impl KeyIndex {
         let mut candidates = Vec::new();
         for (value, ranks) in values.iter().flat_map(|value| wanted.iter().map(|ranks| (*value, ranks))) {
             self.visit_candidates(value, &ranks, &view, &mut |candidate| {
-                candidates.push(candidate.place);
+                candidates.push(candidate.location);
                 candidates.len() <= count_max
             })?;
         }
@@ -222,50 +222,51 @@ impl KeyIndex {
         }
         candidates.sort_unstable_by_key(KeyLocation::at);
         // In this order of the keys, their rows are sorted already. A file has its keys in the order of their hashes.
-        let mut keys: Vec<_> = candidates.iter().map(|place| place.key).collect();
+        let mut keys: Vec<_> = candidates.iter().map(|location| location.key).collect();
         if self.file.is_some() {
             keys.sort_unstable();
             keys.dedup();
         }
-        let mut places = self.places_of(&keys)?;
-        places.rows.dedup();
-        places.rows.retain(|place| candidates.binary_search_by_key(&place.at(), KeyLocation::at).is_ok());
-        Ok(Some((places, wanted.bound)))
+        let mut locations = self.locations_of(&keys)?;
+        locations.rows.dedup();
+        locations.rows.retain(|location| candidates.binary_search_by_key(&location.at(), KeyLocation::at).is_ok());
+        Ok(Some((locations, wanted.bound)))
     }
 
     /// Blocks if the index has a file.
-    pub(super) fn places_of(&self, keys: &[KeyHash]) -> Result<FoundLocations, FileError> {
+    pub(super) fn locations_of(&self, keys: &[KeyHash]) -> Result<FoundLocations, FileError> {
         match &self.file {
-            Some(file) => file.places(keys, &self.entries, &self.view()),
-            None => Ok(self.entries.places(Some(keys), &self.offsets_by(PartitionHandle::log_start))),
+            Some(file) => file.locations(keys, &self.entries, &self.view()),
+            None => Ok(self.entries.locations(Some(keys), &self.offsets_by(PartitionHandle::log_start))),
         }
     }
 
     /// Returns the locations of these keys, including their other spellings.
     pub(super) fn places_in_any_spelling(&mut self, keys: &[KeyHash]) -> Result<FoundLocations, FileError> {
         if self.candidates.iter().len() == 0 && !self.file.as_ref().is_some_and(IndexFile::has_candidates) {
-            return self.places_of(keys);
+            return self.locations_of(keys);
         }
         let view = self.view();
         let ranks = Rank::ALWAYS_READ..=Rank::ALWAYS_READ;
         let mut spellings = keys.to_vec();
         for key in keys {
             self.visit_candidates(key.to_value(), &ranks, &view, &mut |candidate| {
-                spellings.push(candidate.place.key);
+                spellings.push(candidate.location.key);
                 true
             })?;
         }
         spellings.sort_unstable();
         spellings.dedup();
-        self.places_of(&spellings)
+        self.locations_of(&spellings)
     }
 
     /// Any value whose key SQL writes in another way. The index must have no column. Blocks if it has a file.
     pub(super) fn find_other_spelling(&mut self) -> Result<Option<KeyLocation>, FileError> {
         let view = self.view();
-        let mut places = self.candidates.iter().map(|candidate| candidate.place);
-        let found = places
-            .find(|place| view.0[place.partition.0 as usize].offsets.start <= place.offset && self.entries.has(place));
+        let mut locations = self.candidates.iter().map(|candidate| candidate.location);
+        let found = locations.find(|location| {
+            view.0[location.partition.0 as usize].offsets.start <= location.offset && self.entries.has(location)
+        });
         match &mut self.file {
             Some(file) if found.is_none() => file.find_listed_value(&self.entries, &view),
             Some(_) | None => Ok(found),
@@ -274,7 +275,7 @@ impl KeyIndex {
 
     /// All rows of an index without a file.
     pub(super) fn all_places(&self) -> FoundLocations {
-        self.entries.places(None, &self.offsets_by(PartitionHandle::log_start))
+        self.entries.locations(None, &self.offsets_by(PartitionHandle::log_start))
     }
 
     pub(super) fn view(&self) -> View {
@@ -295,8 +296,8 @@ impl KeyIndex {
         view: &View,
         visit: &mut dyn FnMut(Candidate) -> bool,
     ) -> Result<(), FileError> {
-        let is_row = |place: &KeyLocation| {
-            view.0[place.partition.0 as usize].offsets.start <= place.offset && self.entries.has(place)
+        let is_row = |location: &KeyLocation| {
+            view.0[location.partition.0 as usize].offsets.start <= location.offset && self.entries.has(location)
         };
         self.candidates.visit_rows(value, ranks, &is_row, visit);
         self.file.as_ref().map_or(Ok(()), |file| file.read_candidates(value, ranks, view, visit))
@@ -319,10 +320,10 @@ impl KeyIndex {
     /// Call it before the record has its entry. It removes the replaced record from the list at once, so that the list
     /// is empty when the last such key is deleted.
     fn list_spelling(&mut self, respelled: KeyHash, key: KeyHash, record: &CallRecord<'_>) {
-        let place = KeyLocation { key, partition: record.partition, offset: record.offset };
-        let new = Candidate { value: respelled.to_value(), rank: Rank::ALWAYS_READ, place };
+        let location = KeyLocation { key, partition: record.partition, offset: record.offset };
+        let new = Candidate { value: respelled.to_value(), rank: Rank::ALWAYS_READ, location };
         if let Some(old) = self.entries.of_key(key).find(|entry| entry.partition == record.partition) {
-            self.candidates.remove(Candidate { place: KeyLocation { offset: old.offset, ..place }, ..new });
+            self.candidates.remove(Candidate { location: KeyLocation { offset: old.offset, ..location }, ..new });
         }
         if record.value.is_some() {
             self.candidates.insert(new);
@@ -331,8 +332,8 @@ impl KeyIndex {
 
     fn keep_replaced(&mut self, key: KeyHash, record: &CallRecord<'_>) -> Result<(), FileError> {
         let old = match self.entries.of_key(key).next() {
-            Some(entry) => entry.place(),
-            None if self.file.is_some() => self.places_of(&[key])?.rows.pop(),
+            Some(entry) => entry.location(),
+            None if self.file.is_some() => self.locations_of(&[key])?.rows.pop(),
             None => None,
         };
         if let Some((replaced, old)) = self.replaced.as_mut().zip(old) {
@@ -347,7 +348,7 @@ impl KeyIndex {
     }
 
     fn sweep_candidates(&mut self) {
-        self.candidates.retain(&|place| self.entries.has(place));
+        self.candidates.retain(&|location| self.entries.has(location));
     }
 
     fn remove_partition(&mut self, partition: PartitionIndex) {
@@ -355,7 +356,7 @@ impl KeyIndex {
             replaced.reset();
         }
         self.entries.remove_partition(partition);
-        self.candidates.retain(&|place| place.partition != partition);
+        self.candidates.retain(&|location| location.partition != partition);
     }
 
     fn begin_pass(&mut self, topic: &Arc<Topic>, partition: &Arc<PartitionHandle>) -> IndexedPartition {

@@ -1,5 +1,5 @@
-//! The places that the last records of a mirror's table have replaced. With them, an index finds the rows of a commit
-//! that it has passed. Not here: which commit a query reads (`mirrors`).
+//! The locations that the last records of a mirror's table have replaced. With them, an index finds the rows of a
+//! commit that it has passed. Not here: which commit a query reads (`mirrors`).
 //!
 //! A table of a mirror has one partition.
 
@@ -43,11 +43,11 @@ struct Replacement {
     old: KeyLocation,
 }
 
-/// Turns the places that an index has found into those at an earlier end.
+/// Turns the locations that an index has found into those at an earlier end.
 pub(super) struct Rewind {
     end: Offset,
     /// The locations that were current at `end` and have been replaced since, in offset order.
-    places: Vec<KeyLocation>,
+    locations: Vec<KeyLocation>,
 }
 
 impl ReplacedLocations {
@@ -84,7 +84,7 @@ impl ReplacedLocations {
         }
     }
 
-    /// Notes the next record. Returns whether it needs to [know](Self::push) the place that this record replaces.
+    /// Notes the next record. Returns whether it needs to [know](Self::push) the location that this record replaces.
     pub(super) fn note(&mut self, offset: Offset, timestamp: Timestamp) -> bool {
         self.last_time = timestamp;
         let is_kept = self.keeps(offset, timestamp);
@@ -111,16 +111,16 @@ impl ReplacedLocations {
         }
         let later =
             self.replacements.range(self.replacements.partition_point(|replacement| replacement.offset < end)..);
-        let mut places: Vec<_> = later.map(|replacement| replacement.old).filter(|old| old.offset < end).collect();
+        let mut locations: Vec<_> = later.map(|replacement| replacement.old).filter(|old| old.offset < end).collect();
         if let Some(keys) = keys
-            && !places.is_empty()
+            && !locations.is_empty()
         {
             let mut keys = keys.to_vec();
             keys.sort_unstable();
-            places.retain(|place| keys.binary_search(&place.key).is_ok());
+            locations.retain(|location| keys.binary_search(&location.key).is_ok());
         }
-        places.sort_unstable_by_key(KeyLocation::at);
-        Some(Rewind { end, places })
+        locations.sort_unstable_by_key(KeyLocation::at);
+        Some(Rewind { end, locations })
     }
 
     fn keeps(&self, offset: Offset, timestamp: Timestamp) -> bool {
@@ -132,13 +132,13 @@ impl Rewind {
     /// Takes the pages of a scan in their order.
     pub(super) fn apply(&mut self, rows: &mut Vec<KeyLocation>, is_last: bool) {
         let count = match rows.last() {
-            _ if is_last => self.places.len(),
-            Some(last) => self.places.partition_point(|place| place.offset < last.offset),
+            _ if is_last => self.locations.len(),
+            Some(last) => self.locations.partition_point(|location| location.offset < last.offset),
             None => 0,
         };
-        rows.truncate(rows.partition_point(|place| place.offset < self.end));
+        rows.truncate(rows.partition_point(|location| location.offset < self.end));
         if count > 0 {
-            rows.extend(self.places.drain(..count));
+            rows.extend(self.locations.drain(..count));
             rows.sort_by_key(KeyLocation::at);
         }
     }

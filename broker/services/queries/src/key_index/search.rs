@@ -1,4 +1,4 @@
-//! Finds the places of the wanted rows in one key index. Not here: which index serves a request (`key_index`).
+//! Finds the locations of the wanted rows in one key index. Not here: which index serves a request (`key_index`).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::replaced::{Cut, Rewind};
 use super::{IN_PLACE_MAX, IndexForm, KeyIndexes, LockedIndex, OrderSelection, SharedIndex, column};
 use crate::error::QueryCause;
 
-/// The most places that a scan takes from a file at a time.
+/// The most locations that a scan takes from a file at a time.
 const PAGE_PLACES_MAX: usize = 8_192;
 
 /// The rows that a query needs. It may get more.
@@ -37,8 +37,8 @@ pub(crate) enum WantedRows<'a> {
 
 /// What an index had at one moment.
 pub(crate) struct Snapshot {
-    pub(crate) places: FoundLocations,
-    /// The places after those, for all keys of an index with a file.
+    pub(crate) locations: FoundLocations,
+    /// The locations after those, for all keys of an index with a file.
     pub(crate) pages: Option<LocationPages>,
     /// Set if the snapshot has only the [first](WantedRows::First) rows. All other rows have a greater rank.
     pub(crate) bound: Option<Rank>,
@@ -67,14 +67,14 @@ impl KeyIndexes {
     ) -> Result<FoundLocations, QueryCause> {
         let count = (self.list_places_max() / 4).clamp(1, PAGE_PLACES_MAX);
         let mut scan = pages.scan.clone();
-        let (places, scan) = self.processors.slices(who).run(move || (scan.read(count), scan)).await;
-        let error = match places {
-            Ok(mut places) => {
+        let (locations, scan) = self.processors.slices(who).run(move || (scan.read(count), scan)).await;
+        let error = match locations {
+            Ok(mut locations) => {
                 if let Some(rewind) = &mut pages.rewind {
-                    rewind.apply(&mut places.rows, scan.has_ended());
+                    rewind.apply(&mut locations.rows, scan.has_ended());
                 }
                 pages.scan = scan;
-                return Ok(places);
+                return Ok(locations);
             }
             Err(error) => QueryCause::of_index(topic.name(), error),
         };
@@ -116,17 +116,17 @@ impl KeyIndexes {
             WantedRows::All => self.find_all(who, topic, index).await?,
             WantedRows::Keys(keys) => {
                 let keys = keys.to_vec();
-                let (places, index) =
-                    self.read(who, topic, index, keys.len(), move |index| index.places_of(&keys)).await?;
-                Snapshot::new(places, index.partitions.clone())
+                let (locations, index) =
+                    self.read(who, topic, index, keys.len(), move |index| index.locations_of(&keys)).await?;
+                Snapshot::new(locations, index.partitions.clone())
             }
             WantedRows::Spellings(keys) => {
                 let keys = keys.to_vec();
                 let found = self.read(who, topic, index, keys.len(), move |index| {
                     Ok((index.places_in_any_spelling(&keys)?, index.find_other_spelling()?))
                 });
-                let ((places, other_spelling), index) = found.await?;
-                Snapshot { other_spelling, ..Snapshot::new(places, index.partitions.clone()) }
+                let ((locations, other_spelling), index) = found.await?;
+                Snapshot { other_spelling, ..Snapshot::new(locations, index.partitions.clone()) }
             }
             WantedRows::Values(values) => self.find_values(who, topic, index, values, None).await?,
             WantedRows::Times(times, values) => match index.minutes.values(values, times, self.list_places_max()) {
@@ -138,7 +138,7 @@ impl KeyIndexes {
             }
         };
         if let Some(mut rewind) = rewind {
-            rewind.apply(&mut snapshot.places.rows, snapshot.pages.as_ref().is_none_or(LocationPages::has_ended));
+            rewind.apply(&mut snapshot.locations.rows, snapshot.pages.as_ref().is_none_or(LocationPages::has_ended));
             if let Some(pages) = &mut snapshot.pages {
                 pages.rewind = Some(rewind);
             }
@@ -163,7 +163,9 @@ impl KeyIndexes {
             .read(who, topic, index, count, move |index| index.rows_with(&values, order.as_ref(), count_max))
             .await?
         {
-            (Some((places, bound)), index) => Ok(Snapshot { bound, ..Snapshot::new(places, index.partitions.clone()) }),
+            (Some((locations, bound)), index) => {
+                Ok(Snapshot { bound, ..Snapshot::new(locations, index.partitions.clone()) })
+            }
             (None, index) => self.find_all(who, topic, index).await,
         }
     }
@@ -206,26 +208,26 @@ impl KeyIndexes {
                 LocationPages { scan: file.scan(view), index: LockedIndex::mutex(&index).clone(), rewind: None };
             drop(index);
             // If this page fails, the query has no rows yet, and can use a new index.
-            let places = self.next_page(who, topic, &mut pages).await?;
-            return Ok(Snapshot { pages: Some(pages), ..Snapshot::new(places, partitions) });
+            let locations = self.next_page(who, topic, &mut pages).await?;
+            return Ok(Snapshot { pages: Some(pages), ..Snapshot::new(locations, partitions) });
         }
-        let places = if index.entries.len() <= IN_PLACE_MAX {
+        let locations = if index.entries.len() <= IN_PLACE_MAX {
             index.all_places()
         } else {
             self.processors.slices(who).run(move || index.all_places()).await
         };
-        Ok(Snapshot::new(places, partitions))
+        Ok(Snapshot::new(locations, partitions))
     }
 
-    /// A copied list of places leaves half of its query's memory.
+    /// A copied list of locations leaves half of its query's memory.
     fn list_places_max(&self) -> usize {
         self.memory.query_bytes_max() / 2 / size_of::<KeyLocation>()
     }
 }
 
 impl Snapshot {
-    fn new(places: FoundLocations, partitions: Vec<IndexedPartition>) -> Self {
-        Self { places, pages: None, bound: None, partitions, other_spelling: None, read: 0 }
+    fn new(locations: FoundLocations, partitions: Vec<IndexedPartition>) -> Self {
+        Self { locations, pages: None, bound: None, partitions, other_spelling: None, read: 0 }
     }
 }
 

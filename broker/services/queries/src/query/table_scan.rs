@@ -41,7 +41,7 @@ pub(super) struct TableScan {
     topic: Arc<Topic>,
     pub(super) form: IndexForm,
     /// The locations that it reads next, in the order of their partitions and offsets.
-    pub(super) places: VecDeque<KeyLocation>,
+    pub(super) locations: VecDeque<KeyLocation>,
     /// The locations after those, if the index has a file.
     pages: Option<LocationPages>,
     /// The locations whose records compaction or retention has removed since the index has read them.
@@ -135,18 +135,18 @@ impl TableScan {
                 (IndexForm::with_columns(&service.engine, topic, form, Some(column), None), WantedRows::Values(values))
             }
         };
-        let Snapshot { places, pages, bound, partitions, read, .. } =
+        let Snapshot { locations, pages, bound, partitions, read, .. } =
             service.indexes.find_at(who, topic, &form, wanted, cut).await?;
         let topic = topic.clone();
-        let hidden = places.hidden.first().copied();
-        let places = places.rows.into();
+        let hidden = locations.hidden.first().copied();
+        let locations = locations.rows.into();
         let duplicate_search = DuplicateSearch::new(&form.keys, &partitions);
         Ok((
             Self {
                 who: who.clone(),
                 topic,
                 form,
-                places,
+                locations,
                 pages,
                 removed: Vec::new(),
                 is_bounded,
@@ -162,7 +162,7 @@ impl TableScan {
         ))
     }
 
-    /// Whether its [locations](Self::places) are all selected rows, and no row must be compared with the others.
+    /// Whether its [locations](Self::locations) are all selected rows, and no row must be compared with the others.
     pub(super) fn can_skip_rows(&self) -> bool {
         self.pages.is_none() && self.bound.is_none() && self.duplicate_search.is_none()
     }
@@ -174,11 +174,11 @@ impl TableScan {
 
     /// Estimates how many rows are left.
     pub(super) fn left(&self) -> usize {
-        self.places.len() + self.pages.as_ref().map_or(0, LocationPages::left)
+        self.locations.len() + self.pages.as_ref().map_or(0, LocationPages::left)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        (self.places.capacity() + self.removed.capacity()) * size_of::<KeyLocation>()
+        (self.locations.capacity() + self.removed.capacity()) * size_of::<KeyLocation>()
             + self.duplicate_search.as_deref().map_or(0, DuplicateSearch::memory_bytes)
     }
 
@@ -199,19 +199,19 @@ impl TableScan {
     }
 
     async fn read_rows(&mut self, service: &QueryService, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
-        if self.places.is_empty() && !self.removed.is_empty() {
+        if self.locations.is_empty() && !self.removed.is_empty() {
             self.find_again(service).await?;
         }
-        while self.places.is_empty()
+        while self.locations.is_empty()
             && let Some(pages) = self.pages.as_mut().filter(|pages| !pages.has_ended())
         {
             let FoundLocations { rows, hidden } = service.indexes.next_page(&self.who, &self.topic, pages).await?;
-            self.places = rows.into();
+            self.locations = rows.into();
             self.hidden = self.hidden.or(hidden.first().copied());
         }
-        let Some(first) = self.places.front().copied() else { return Ok(None) };
+        let Some(first) = self.locations.front().copied() else { return Ok(None) };
         let Some(partition) = self.topic.state().partition(first.partition).cloned() else {
-            self.places.retain(|location| location.partition != first.partition);
+            self.locations.retain(|location| location.partition != first.partition);
             return Ok(Some(CallBatch { moment: service.engine.moment(None), sections: Vec::new() }));
         };
         let origin = Origin::new(&self.topic, &partition);
@@ -221,7 +221,7 @@ impl TableScan {
             return Ok(Some(batch));
         }
         let mut last = first.offset;
-        for location in self.places.iter().take(size.records) {
+        for location in self.locations.iter().take(size.records) {
             if location.partition != first.partition || location.offset.0 - last.0 > GAP_OFFSETS_MAX {
                 break;
             }
@@ -233,14 +233,14 @@ impl TableScan {
             .processors
             .read_stored(&self.who, &self.topic, &partition, first.offset..last.advance(1), size)
             .await?;
-        let count = self.places.partition_point(|location| location.at() < (first.partition, stored.next));
-        let places: Vec<_> = self.places.drain(..count).collect();
+        let count = self.locations.partition_point(|location| location.at() < (first.partition, stored.next));
+        let locations: Vec<_> = self.locations.drain(..count).collect();
         let moment = stored.batch.moment;
         let mut form = self.form.keys.clone();
         let indexes = service.indexes.clone();
         let stored_count = stored.batch.record_count() as u64;
         let select = move || {
-            select(&stored.batch, places, &mut form, &indexes.hasher, &|key, record| {
+            select(&stored.batch, locations, &mut form, &indexes.hasher, &|key, record| {
                 if has_copies {
                     indexes.keep_copy(&origin, key, record);
                 }
@@ -260,14 +260,14 @@ impl TableScan {
 
     /// The next records, if the first of them has a copy.
     fn read_copies(&mut self, service: &QueryService, origin: &Origin, size: ReadSize) -> Option<CallBatch> {
-        let partition = self.places.front()?.partition;
-        let places = self.places.iter().take(size.records).take_while(|location| location.partition == partition);
+        let partition = self.locations.front()?.partition;
+        let locations = self.locations.iter().take(size.records).take_while(|location| location.partition == partition);
         let mut section = SectionWriter::default();
-        let count = service.indexes.read_copies(origin, places, size.bytes, &mut section);
+        let count = service.indexes.read_copies(origin, locations, size.bytes, &mut section);
         if count == 0 {
             return None;
         }
-        self.places.drain(..count);
+        self.locations.drain(..count);
         let sections = vec![section.finish(self.topic.name().clone(), partition)];
         Some(CallBatch { moment: service.engine.moment(None), sections })
     }
@@ -276,12 +276,12 @@ impl TableScan {
     async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
         let keys: Vec<_> = self.removed.iter().map(|location| location.key).collect();
         let found = service.indexes.find(&self.who, &self.topic, &self.form, WantedRows::Keys(&keys)).await?;
-        if self.is_at_commit && found.places.rows != self.removed {
+        if self.is_at_commit && found.locations.rows != self.removed {
             return Err(QueryCause::CommitGone(self.topic.name().clone()));
         }
         let removed = std::mem::take(&mut self.removed);
         let is_new = |location: &KeyLocation| removed.binary_search_by_key(&location.at(), KeyLocation::at).is_err();
-        self.places = found.places.rows.into_iter().filter(is_new).collect();
+        self.locations = found.locations.rows.into_iter().filter(is_new).collect();
         Ok(())
     }
 }
@@ -319,7 +319,7 @@ impl DuplicateSearch {
 /// such record.
 fn select(
     batch: &CallBatch,
-    places: Vec<KeyLocation>,
+    locations: Vec<KeyLocation>,
     form: &mut KeyForm,
     hasher: &KeyHasher,
     visit: &dyn Fn(KeyHash, &CallRecord<'_>),
@@ -327,7 +327,7 @@ fn select(
     let mut records = batch.records().flatten().peekable();
     let mut wanted = SectionWriter::default();
     let mut removed = Vec::new();
-    for location in places {
+    for location in locations {
         while records.next_if(|record| record.offset < location.offset).is_some() {}
         let record = records.next_if(|record| record.offset == location.offset);
         let record = record.filter(|record| form.key_of(record).is_some_and(|key| hasher.hash(&key) == location.key));

@@ -181,7 +181,7 @@ impl Attempt<'_> {
         keys.sort_unstable();
         let found = timeout(INDEX_WAIT, indexes.find_if_ready(self.who, &topic, &form, WantedRows::Spellings(&keys)));
         let found = found.await.ok()??;
-        if let Some(duplicate) = found.places.rows.iter().find(|row| keys.binary_search(&row.key).is_err()) {
+        if let Some(duplicate) = found.locations.rows.iter().find(|row| keys.binary_search(&row.key).is_err()) {
             return Some(duplicate_warning(self.who, topic.name(), *duplicate));
         }
         found.other_spelling.is_some().then(|| {

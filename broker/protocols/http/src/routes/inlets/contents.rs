@@ -116,9 +116,9 @@ impl Contents {
         let mut records = take(&mut self.values.request.records);
         let inlet = inlet.clone();
         let labeled = run_for(&target.who, CpuWork::Parse, self.values.held.bytes(), move || {
-            for (name, place) in places_in_values(&inlet.settings) {
+            for (name, location) in places_in_values(&inlet.settings) {
                 for sent in &mut records {
-                    let text = sent.record.value.as_deref().and_then(|value| place.in_value(value));
+                    let text = sent.record.value.as_deref().and_then(|value| location.in_value(value));
                     set_label(&mut sent.record.headers, name, text.as_deref());
                 }
             }
@@ -133,7 +133,11 @@ impl Envelope {
         settings.remove_credentials(&mut request);
         Self {
             id: settings.id.in_request(&request).map(String::from),
-            event_type: settings.event_type.as_ref().and_then(|place| place.in_request(&request)).map(String::from),
+            event_type: settings
+                .event_type
+                .as_ref()
+                .and_then(|location| location.in_request(&request))
+                .map(String::from),
             challenge: settings.answer_challenge(&request),
             options: settings.options_for(&request),
             request,
@@ -254,11 +258,11 @@ fn set_label(headers: &mut Vec<Header>, name: &str, text: Option<&str>) {
 }
 
 fn places_in_values(settings: &InletSettings) -> impl Iterator<Item = (&'static str, &RequestField)> {
-    let event_type = settings.event_type.iter().map(|place| (EVENT_TYPE, place));
+    let event_type = settings.event_type.iter().map(|location| (EVENT_TYPE, location));
     [(EVENT_ID, &settings.id)]
         .into_iter()
         .chain(event_type)
-        .filter(|(_, place)| matches!(place, RequestField::Value(_)))
+        .filter(|(_, location)| matches!(location, RequestField::Value(_)))
 }
 
 fn read_options(

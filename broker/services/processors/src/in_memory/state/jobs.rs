@@ -123,11 +123,11 @@ impl State {
         let outputs = &merged.outputs[merged.used..][..count];
         let is_held = self.holds_records();
         let mut records = self.operator_plan.keyed(outputs, i64::MAX);
-        for (record, (place, advances_to)) in records.iter_mut().zip(&merged.origins[merged.used..]) {
+        for (record, (position, advances_to)) in records.iter_mut().zip(&merged.origins[merged.used..]) {
             record.advances_to = *advances_to;
             record.is_held = is_held;
             // A module that is no function of SQL may read where its record is stored.
-            record.offset = if input == OperatorInput::Row { record.offset } else { place.offset };
+            record.offset = if input == OperatorInput::Row { record.offset } else { position.offset };
         }
         if let RunMode::DryRun { present, .. } = self.mode {
             self.operator_plan.limit_to_present(&mut records, present, false);
@@ -170,8 +170,8 @@ impl State {
         };
         for (index, error) in &outcome.exceptions {
             let rejection = rejection(&self.operator_plan, error, error.to_string());
-            let place = merged.place_of(outputs[*index].offset);
-            tally.reject(place, Some(records[*index].group), None, &rejection)?;
+            let position = merged.place_of(outputs[*index].offset);
+            tally.reject(position, Some(records[*index].group), None, &rejection)?;
         }
         operator.commit_in_memory();
         if is_held && let Some(time) = records[..outcome.used].iter().map(|record| record.advances_to).max() {
@@ -188,7 +188,7 @@ impl State {
         if let Some(trace) = &mut tally.trace {
             let late = outcome.late.iter().filter(|late| !late.windows.is_empty()).map(|late| &outputs[late.index]);
             trace.late.extend(late.map(|output| LateRecord {
-                place: merged.place_of(output.offset),
+                position: merged.place_of(output.offset),
                 key: String::from_utf8_lossy(&output.group).into_owned(),
                 time: output.timestamp,
             }));

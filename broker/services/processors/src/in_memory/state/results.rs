@@ -53,9 +53,9 @@ impl State {
                 if tally.trace.is_some() { Subject::Window(Arc::from(&*row.key), row.window) } else { Subject::Record };
             causes.push(Cause { subject, ..Cause::of_record(last) });
         }
-        let places =
+        let positions =
             outcome.pairs.iter().map(|pair| pair.record.map_or(last, |index| self.merged.origins[first + index].0));
-        causes.extend(places.map(Cause::of_record));
+        causes.extend(positions.map(Cause::of_record));
         let mut emitted = SectionWriter::default();
         let handled = handled_inputs(outcome.handled.clone());
         for (index, emission) in (0..).zip(&outcome.emitted) {
@@ -65,8 +65,8 @@ impl State {
             let subject =
                 if emission.input.is_some() { Subject::Record } else { Subject::Timer(Arc::from(&*emission.key)) };
             let waited = emission.input.and_then(|input| outcome.handled.get(input));
-            let place = waited.map_or(last, |record| tally.place_of(record));
-            causes.push(Cause { place, subject, output: emission.output });
+            let position = waited.map_or(last, |record| tally.place_of(record));
+            causes.push(Cause { position, subject, output: emission.output });
         }
         if !outcome.emitted.is_empty() {
             sections.push(emitted.finish(calls.topic.clone(), calls.partition));

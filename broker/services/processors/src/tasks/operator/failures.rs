@@ -100,6 +100,6 @@ impl Task {
 }
 
 fn describe_record(record: &WaitingRecord) -> String {
-    let place = record.place();
-    format!("the record at offset {} of {} partition {}", place.offset, place.topic, place.partition)
+    let location = record.place();
+    format!("the record at offset {} of {} partition {}", location.offset, location.topic, location.partition)
 }

@@ -132,7 +132,7 @@ impl Consistency {
     fn has_later_rows(&self, source: &Source, scan: &TableScan) -> bool {
         // A commit adds a record and a marker.
         source.cut.is_some_and(|cut| self.start.of(&source.topic, PartitionIndex(0)) > cut.end.advance(1))
-            || !scan.places.iter().all(|location| self.start.cover(&source.topic, location))
+            || !scan.locations.iter().all(|location| self.start.cover(&source.topic, location))
     }
 
     /// Lets a scan give the versions that are certain. Returns the keys of the doubtful rows.
@@ -153,7 +153,7 @@ impl Consistency {
         rows.retain(|key, _| !doubtful.contains(key));
         let mut rows: Vec<_> = rows.into_values().collect();
         rows.sort_unstable_by_key(KeyLocation::at);
-        scan.places = rows.clone().into();
+        scan.locations = rows.clone().into();
         self.rows.insert(index, rows);
         doubtful
     }
@@ -232,7 +232,7 @@ impl Sources {
         let Some(consistency) = self.consistency.as_deref() else { return Ok(()) };
         let source = &self.sources[index];
         let mut named = consistency.named.get(&index).cloned().unwrap_or_default();
-        named.rows.extend(scan.places.iter());
+        named.rows.extend(scan.locations.iter());
         named.keys = scan.form.keys.clone();
         let mut versions = None;
         if consistency.retries > 0 {
@@ -256,10 +256,10 @@ impl Sources {
             }
             // A later page could have the rows of the log again. Its reading drops and counts the later rows.
             Some(versions) if scan.has_pages() => {
-                let places = &mut scan.places;
-                let count = places.len();
-                places.retain(|location| source.cut.is_none() || !versions.moved.contains(&location.key));
-                self.doubtful += (count - places.len()) as u64;
+                let locations = &mut scan.locations;
+                let count = locations.len();
+                locations.retain(|location| source.cut.is_none() || !versions.moved.contains(&location.key));
+                self.doubtful += (count - locations.len()) as u64;
             }
             Some(versions) => {
                 let doubtful = consistency.choose(index, source, scan, versions);

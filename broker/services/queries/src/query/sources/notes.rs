@@ -145,7 +145,7 @@ impl Sources {
     /// [skip](Self::skip_rows) any.
     pub(in crate::query) fn skippable_rows(&mut self) -> Option<Vec<KeyLocation>> {
         let PartKind::Scan(Some(scan)) = &self.parts[0].kind else { return Some(Vec::new()) };
-        (scan.can_skip_rows() && scan.left() <= KEYS_MAX).then(|| scan.places.iter().copied().collect())
+        (scan.can_skip_rows() && scan.left() <= KEYS_MAX).then(|| scan.locations.iter().copied().collect())
     }
 
     /// Leaves some of these rows unread, and still notes their keys. They must be in the same order.
@@ -154,7 +154,7 @@ impl Sources {
             && let Some(notes) = &mut self.sources[*source].notes
         {
             let mut skipped = rows.iter().peekable();
-            scan.places.retain(|location| skipped.next_if_eq(&location).is_none());
+            scan.locations.retain(|location| skipped.next_if_eq(&location).is_none());
             notes.keys.extend(rows.iter().map(|row| row.key));
         }
     }

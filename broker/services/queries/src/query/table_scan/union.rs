@@ -42,9 +42,10 @@ impl TableScan {
         let Some((_, starts)) = scans.first() else { return Ok((union, ends)) };
         let changed =
             if ranges.cut.is_some() { Vec::new() } else { union.keys_between(service, starts, &ends).await? };
-        let mut places: BTreeMap<KeyHash, KeyLocation> = union.places.iter().map(|place| (place.key, *place)).collect();
+        let mut locations: BTreeMap<KeyHash, KeyLocation> =
+            union.locations.iter().map(|location| (location.key, *location)).collect();
         for (scan, _) in scans {
-            places.extend(scan.places.iter().map(|place| (place.key, *place)));
+            locations.extend(scan.locations.iter().map(|location| (location.key, *location)));
             union.hidden = union.hidden.or(scan.hidden);
             union.bound = union.bound.into_iter().chain(scan.bound).min();
             union.passed += scan.passed;
@@ -52,13 +53,13 @@ impl TableScan {
         // A row that has moved from a later term to an earlier one is in no snapshot.
         if !changed.is_empty() {
             for key in &changed {
-                places.remove(key);
+                locations.remove(key);
             }
             let found = service.indexes.find(who, topic, &union.form, WantedRows::Keys(&changed)).await?;
-            places.extend(found.places.rows.into_iter().map(|place| (place.key, place)));
+            locations.extend(found.locations.rows.into_iter().map(|location| (location.key, location)));
         }
-        union.places = places.into_values().collect();
-        union.places.make_contiguous().sort_unstable_by_key(KeyLocation::at);
+        union.locations = locations.into_values().collect();
+        union.locations.make_contiguous().sort_unstable_by_key(KeyLocation::at);
         Ok((union, ends))
     }
 
