@@ -21,7 +21,7 @@ pub(crate) const PAYLOAD: &str = "payload";
 #[derive(Default)]
 pub(crate) struct Payloads<'a> {
     schema: &'a str,
-    places: Option<ConnectPlaces>,
+    logical_types: Option<ConnectPlaces>,
 }
 
 impl<'a> Payloads<'a> {
@@ -37,10 +37,10 @@ impl<'a> Payloads<'a> {
         memchr::memmem::find(message.as_bytes(), br#""schema""#)?;
         let schema = member(message, "schema")?;
         if schema != self.schema {
-            *self = Self { schema, places: places_of(schema) };
+            *self = Self { schema, logical_types: places_of(schema) };
         }
         let mut out = Vec::new();
-        self.places.as_ref()?.rewrite(payload, ty, part_type, &mut out, &mut |kind, json, ty, out| {
+        self.logical_types.as_ref()?.rewrite(payload, ty, part_type, &mut out, &mut |kind, json, ty, out| {
             write_value(kind, json, ty, times, out)
         });
         Some(String::from_utf8(out).expect("JSON is UTF-8"))

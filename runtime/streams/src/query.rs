@@ -79,7 +79,7 @@ pub struct StateEntry {
 #[derive(Debug)]
 pub struct Search {
     query: StateQuery,
-    place: ScanPlace,
+    cursor: ScanPlace,
     /// The first entries so far, in order.
     entries: Vec<StateEntry>,
     /// Whether they have reached a limit of the query.
@@ -153,7 +153,7 @@ impl StateQuery {
 
 impl Search {
     pub fn new(query: StateQuery) -> Self {
-        Self { is_full: query.limit == 0, query, place: ScanPlace::START, entries: Vec::new() }
+        Self { is_full: query.limit == 0, query, cursor: ScanPlace::START, entries: Vec::new() }
     }
 
     /// Reads the next groups, and returns whether the search is complete. A join or a table has no entries.
@@ -165,7 +165,7 @@ impl Search {
             return Ok(true);
         }
         let mut found = SearchMatches::default();
-        let place = match &self.query.key {
+        let cursor = match &self.query.key {
             Some(key) => {
                 if self.needs_key(key) {
                     operator.store.visit(key, |group, slot| self.select(operator, group, slot, &mut found));
@@ -181,11 +181,11 @@ impl Search {
         }
         self.entries.append(&mut found.keys);
         self.evaluate(operator, calls, &found)?;
-        self.place = match place {
+        self.cursor = match cursor {
             ScanPlace::File(key) if !self.needs_key(&key) => ScanPlace::End,
-            place => place,
+            cursor => cursor,
         };
-        Ok(matches!(self.place, ScanPlace::End))
+        Ok(matches!(self.cursor, ScanPlace::End))
     }
 
     /// The entries, in order.
@@ -202,10 +202,10 @@ impl Search {
     /// Selects windows of the next groups, and returns where the next step begins.
     fn scan(&self, operator: &Operator, found: &mut SearchMatches) -> ScanPlace {
         // In the order of keys, the groups after an unneeded one are not needed either.
-        let is_ordered = matches!(self.place, ScanPlace::File(_));
+        let is_ordered = matches!(self.cursor, ScanPlace::File(_));
         let windows_max = if is_ordered && !self.query.largest_first { self.query.limit.max(1) } else { usize::MAX };
         let mut visited = 0;
-        operator.store.scan(&self.place, self.query.first_key(), |group, slot| {
+        operator.store.scan(&self.cursor, self.query.first_key(), |group, slot| {
             let is_needed = self.needs_key(&group.key);
             let is_full = visited + found.windows.len() >= STEP_ITEMS_MAX
                 || found.windows.len() + found.keys.len() >= windows_max

@@ -280,7 +280,7 @@ mod tests {
 
     fn render_of(topic: Option<&TopicName>, record: &Record, rendering: Rendering) -> String {
         let mut out = Vec::new();
-        let place = RecordOut {
+        let shown = RecordOut {
             topic,
             partition: PartitionIndex(3),
             offset: Offset(7),
@@ -288,7 +288,7 @@ mod tests {
             timestamp_type: TimestampType::CreateTime,
             record,
         };
-        place.write_json(rendering, &mut out);
+        shown.write_json(rendering, &mut out);
         String::from_utf8(out).expect("JSON is UTF-8")
     }
 

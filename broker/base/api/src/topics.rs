@@ -411,8 +411,8 @@ mod tests {
             (r#"{"offsets":[{"partition":0,"before":1,"x":1}]}"#, "/offsets/0/x"),
         ] {
             let problem = from_json::<TruncateTopic>(body.as_bytes()).expect_err(body);
-            let place = problem.errors.first().map(|error| error.pointer.as_str());
-            assert!(place == Some(pointer) || problem.code == ErrorCode::InvalidJson, "{body}: {problem:?}");
+            let first_pointer = problem.errors.first().map(|error| error.pointer.as_str());
+            assert!(first_pointer == Some(pointer) || problem.code == ErrorCode::InvalidJson, "{body}: {problem:?}");
         }
         assert!(from_json::<TruncateTopic>(br#"{"offsets":[{"partition":0,"before":9007199254740991}]}"#).is_ok());
     }

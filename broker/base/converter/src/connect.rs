@@ -59,8 +59,8 @@ impl Wanted {
     }
 
     /// Writes decoded JSON in this form. A value that has no such form stays as it is.
-    pub(crate) fn write(&self, places: &ConnectPlaces, json: &str, out: &mut Vec<u8>) {
-        places.rewrite(json, self, Self::part, out, &mut |kind, json, wanted, out| match wanted {
+    pub(crate) fn write(&self, logical_types: &ConnectPlaces, json: &str, out: &mut Vec<u8>) {
+        logical_types.rewrite(json, self, Self::part, out, &mut |kind, json, wanted, out| match wanted {
             Self::Time => write_time(kind, json, out),
             Self::Number | Self::Json => kind.write_number(json, out),
             _ => None,
@@ -82,8 +82,8 @@ impl Wanted {
 
 impl Storing {
     /// Writes JSON that may have both forms.
-    pub(crate) fn write(&mut self, places: &ConnectPlaces, json: &str, out: &mut Vec<u8>) -> Result<(), Mismatch> {
-        if let ConnectPlaces::Value(kind) = places {
+    pub(crate) fn write(&mut self, logical_types: &ConnectPlaces, json: &str, out: &mut Vec<u8>) -> Result<(), Mismatch> {
+        if let ConnectPlaces::Value(kind) = logical_types {
             let start = out.len();
             self.write_value(*kind, json, out)?;
             self.has_changed |= out[start..] != *json.as_bytes();
@@ -100,11 +100,11 @@ impl Storing {
             if result.is_err() {
                 return out.extend_from_slice(part.as_bytes());
             }
-            let Some(places) = places.part(name) else {
+            let Some(logical_types) = logical_types.part(name) else {
                 return out.extend_from_slice(part.as_bytes());
             };
             let had_doubt = self.doubt.is_some();
-            result = self.write(places, part, out).map_err(|mismatch| within(mismatch, name, index - 1));
+            result = self.write(logical_types, part, out).map_err(|mismatch| within(mismatch, name, index - 1));
             if !had_doubt {
                 self.doubt = self.doubt.take().map(|doubt| within(doubt, name, index - 1));
             }

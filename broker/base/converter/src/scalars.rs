@@ -125,8 +125,8 @@ pub(crate) fn scale_of(json: &str) -> Option<i32> {
         return None;
     }
     let (mantissa, exponent) = json.split_once(['e', 'E']).unwrap_or((json, "0"));
-    let places = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len() as i64);
-    places.checked_sub(exponent.parse().ok()?)?.try_into().ok()
+    let fraction_digits = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len() as i64);
+    fraction_digits.checked_sub(exponent.parse().ok()?)?.try_into().ok()
 }
 
 /// Whether the day with this number since 1970 is in the years 0 to 9999.

@@ -35,7 +35,7 @@ pub struct Schema {
     was_descriptor: bool,
     compiled: Compiled,
     /// Where the first message has logical types of Kafka Connect.
-    places: OnceLock<Option<ConnectPlaces>>,
+    logical_types: OnceLock<Option<ConnectPlaces>>,
 }
 
 enum Compiled {
@@ -66,7 +66,7 @@ impl Schema {
             let doubt = language::doubt(kind, &text).map(|doubt| format!("{doubt}; as {kind} it is invalid: "));
             InvalidSchema(printable(doubt.unwrap_or_default() + &cause))
         })?;
-        Ok(Self { kind, was_descriptor: text != given, text, compiled, places: OnceLock::new() })
+        Ok(Self { kind, was_descriptor: text != given, text, compiled, logical_types: OnceLock::new() })
     }
 
     /// The text of a schema for values of this shape, in which every field may be null. `name` is the full name of its
@@ -190,18 +190,18 @@ impl Schema {
 
     /// Gives the logical types in decoded JSON the wanted form. That JSON is the end of `out`, from `start` on.
     pub fn convert(&self, message: Message, wanted: &Wanted, start: usize, out: &mut Vec<u8>) {
-        if let Some(places) = self.places(message) {
+        if let Some(logical_types) = self.logical_types(message) {
             let decoded = String::from_utf8(out.split_off(start)).expect("JSON is UTF-8");
-            wanted.write(places, &decoded, out);
+            wanted.write(logical_types, &decoded, out);
         }
     }
 
     /// Connect writes only the first message of Protobuf, so only that has its logical types.
-    fn places(&self, message: Message) -> Option<&ConnectPlaces> {
+    fn logical_types(&self, message: Message) -> Option<&ConnectPlaces> {
         if message != Message::default() {
             return None;
         }
-        self.places.get_or_init(|| places_of(&self.whole_shape(message))).as_ref()
+        self.logical_types.get_or_init(|| places_of(&self.whole_shape(message))).as_ref()
     }
 
     fn whole_shape(&self, message: Message) -> Shape {

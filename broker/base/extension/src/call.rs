@@ -125,27 +125,27 @@ impl CallBatch {
     /// Whether its caller can divide it. The records that an earlier step has made of one record have its offset, and
     /// always come in one call.
     pub fn has_several_inputs(&self) -> bool {
-        let mut places = self.records().flatten().map(|record| (record.topic, record.partition, record.offset));
-        let first = places.next();
-        places.any(|place| Some(place) != first)
+        let mut positions = self.records().flatten().map(|record| (record.topic, record.partition, record.offset));
+        let first = positions.next();
+        positions.any(|position| Some(position) != first)
     }
 
     pub fn record_count(&self) -> usize {
         self.sections.iter().map(|section| section.record_count as usize).sum()
     }
 
-    /// Splits the batch before the record with index `place`. Both parts have the same moment and share the bytes. If a
+    /// Splits the batch before the record at `index`. Both parts have the same moment and share the bytes. If a
     /// call fails, the caller halves the batch until it has found the record that causes the failure.
     ///
     /// # Errors
-    /// If a record before `place` is malformed.
-    pub fn split_at(&self, place: usize) -> Result<(Self, Self), MalformedRecord> {
+    /// If a record before `index` is malformed.
+    pub fn split_at(&self, index: usize) -> Result<(Self, Self), MalformedRecord> {
         let mut before = Vec::new();
         let mut after = Vec::new();
         let mut first = 0;
         for section in &self.sections {
             let count = section.record_count as usize;
-            match place.saturating_sub(first) {
+            match index.saturating_sub(first) {
                 0 => after.push(section.clone()),
                 here if here >= count => before.push(section.clone()),
                 here => {

@@ -47,11 +47,11 @@ impl CallBatch {
     /// The seed of each record. Records that an earlier step has made of one record differ by their order.
     pub fn record_seeds(&self) -> impl Iterator<Item = Seed> {
         let mut previous = None;
-        let mut place = 0;
+        let mut ordinal = 0;
         self.records().flatten().map(move |record| {
             let position = Seed(self.moment.seed).with_position(record.topic.as_str(), record.partition, record.offset);
-            place = if previous.replace(position) == Some(position) { place + 1 } else { 0 };
-            position.with(place)
+            ordinal = if previous.replace(position) == Some(position) { ordinal + 1 } else { 0 };
+            position.with(ordinal)
         })
     }
 

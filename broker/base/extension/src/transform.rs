@@ -56,9 +56,9 @@ impl Verdicts {
     pub fn into_each(self, count: usize) -> Vec<Verdict> {
         match self {
             Self::Each(each) => each,
-            Self::Keep(places) => {
+            Self::Keep(indexes) => {
                 let mut each = vec![Verdict::Drop; count];
-                places.iter().for_each(|place| each[*place as usize] = Verdict::Pass);
+                indexes.iter().for_each(|index| each[*index as usize] = Verdict::Pass);
                 each
             }
         }

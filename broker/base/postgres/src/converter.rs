@@ -51,15 +51,15 @@ struct Field {
 impl Converter {
     /// Creates a converter for a table that has no `fault`.
     pub fn new(table: &Description) -> Self {
-        let fields = table.columns.iter().enumerate().map(|(place, column)| {
+        let fields = table.columns.iter().enumerate().map(|(position, column)| {
             let mut label = Vec::new();
             json::write_string(&column.name, &mut label);
             label.push(b':');
-            Field { name: column.name.clone(), label, kind: column.kind.clone(), is_key: table.key.contains(&place) }
+            Field { name: column.name.clone(), label, kind: column.kind.clone(), is_key: table.key.contains(&position) }
         });
         let fields: Vec<_> = fields.collect();
         Self {
-            key_columns: (0..fields.len()).filter(|place| fields[*place].is_key).collect(),
+            key_columns: (0..fields.len()).filter(|position| fields[*position].is_key).collect(),
             fields,
             values: ValueWriter::default(),
             key: Vec::new(),
@@ -215,10 +215,10 @@ impl Converter {
         if self.key_columns.is_empty() {
             return Err(PostgresError::protocol("the table has no key"));
         }
-        for (index, &place) in self.key_columns.iter().enumerate() {
-            let field = &self.fields[place];
+        for (index, &position) in self.key_columns.iter().enumerate() {
+            let field = &self.fields[position];
             let [value @ .., b','] =
-                self.value[self.members[place].clone()].get(field.label.len()..).unwrap_or_default()
+                self.value[self.members[position].clone()].get(field.label.len()..).unwrap_or_default()
             else {
                 return Err(PostgresError::Protocol(format!("a row lacks the column {} of its key", field.name)));
             };
@@ -242,13 +242,13 @@ impl Converter {
     }
 
     fn leave_out_largest(&mut self) {
-        let mut places: Vec<_> = (0..self.fields.len()).filter(|place| !self.fields[*place].is_key).collect();
-        ordered::sort_by_key(&mut places, |place| Reverse(self.members[*place].len()));
+        let mut positions: Vec<_> = (0..self.fields.len()).filter(|position| !self.fields[*position].is_key).collect();
+        ordered::sort_by_key(&mut positions, |position| Reverse(self.members[*position].len()));
         let mut size = self.value.len();
-        for place in places {
-            if size > MIRROR_ROW_BYTES_MAX && !self.members[place].is_empty() {
-                size -= mem::take(&mut self.members[place]).len();
-                self.left_out.push(place);
+        for position in positions {
+            if size > MIRROR_ROW_BYTES_MAX && !self.members[position].is_empty() {
+                size -= mem::take(&mut self.members[position]).len();
+                self.left_out.push(position);
             }
         }
         self.left_out.sort_unstable();

@@ -127,7 +127,7 @@ impl CatalogTable {
             id: self.id,
             schema: self.schema.clone(),
             name: self.name.clone(),
-            key: (0..columns.len()).filter(|place| key.contains(&columns[*place].number)).collect(),
+            key: (0..columns.len()).filter(|position| key.contains(&columns[*position].number)).collect(),
             columns,
             left_out: self.left_out().map(|column| column.name.clone()).collect(),
             is_partitioned: self.is_partitioned,

@@ -69,11 +69,11 @@ fn catalog_table(types: &[i64]) -> Value {
 /// Replaces the fields at these paths, such as `columns/0/name`.
 fn with_changes(mut table: Value, changes: &Value) -> Value {
     for (path, value) in changes.as_object().unwrap() {
-        let place = path.split('/').fold(&mut table, |value, step| match step.parse::<usize>() {
+        let target = path.split('/').fold(&mut table, |value, step| match step.parse::<usize>() {
             Ok(index) => &mut value[index],
             Err(_) => &mut value[step],
         });
-        *place = value.clone();
+        *target = value.clone();
     }
     table
 }

@@ -64,8 +64,8 @@ impl DataWriter {
     ///
     /// # Errors
     /// Only if the Parquet library fails. The writer must not be used again.
-    pub fn push(&mut self, place: RecordPlace, record: &Record) -> Result<(), TableError> {
-        self.push_decoded(place, record, Ok(record.value.as_deref()))
+    pub fn push(&mut self, position: RecordPlace, record: &Record) -> Result<(), TableError> {
+        self.push_decoded(position, record, Ok(record.value.as_deref()))
     }
 
     /// The same with the text for the columns, or with the reason why the record's value cannot be decoded.
@@ -74,7 +74,7 @@ impl DataWriter {
     /// As for [`push`](Self::push).
     pub fn push_decoded(
         &mut self,
-        place: RecordPlace,
+        position: RecordPlace,
         record: &Record,
         text: Result<Option<&[u8]>, String>,
     ) -> Result<(), TableError> {
@@ -89,13 +89,13 @@ impl DataWriter {
         });
         // The columns of a value that is no JSON object, and of a tombstone, are null.
         others.iter_mut().for_each(|column| column.fill_up(row + 1));
-        let partition = i64::from(place.partition.0);
-        let offset = place.offset.0.cast_signed();
-        let timestamp = place.timestamp.0.saturating_mul(1_000);
+        let partition = i64::from(position.partition.0);
+        let offset = position.offset.0.cast_signed();
+        let timestamp = position.timestamp.0.saturating_mul(1_000);
         let cells = [
             Cell::Integer(partition),
             Cell::Integer(offset),
-            Cell::Integer(place.epoch.0.into()),
+            Cell::Integer(position.epoch.0.into()),
             Cell::Integer(timestamp),
             record.key.as_deref().map_or(Cell::Null, Cell::Bytes),
             write_headers(&record.headers, &mut self.headers),

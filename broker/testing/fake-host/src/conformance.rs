@@ -93,9 +93,9 @@ pub fn transform(transform: &dyn Transform) {
 
     let (front, back) = records.split_at(records.len() / 3);
     assert_eq!(verdicts(transform, &batch(&[front, back])), all, "verdicts depend on how a batch is cut into sections");
-    for (place, record) in records.iter().enumerate() {
+    for (index, record) in records.iter().enumerate() {
         let alone = verdicts(transform, &batch(&[std::slice::from_ref(record)]));
-        assert_eq!(alone, all[place..=place], "the verdict on record {place} depends on the records around it");
+        assert_eq!(alone, all[index..=index], "the verdict on record {index} depends on the records around it");
     }
     let backwards: Vec<_> = records.iter().rev().cloned().collect();
     let mut turned = verdicts(transform, &batch(&[&backwards]));

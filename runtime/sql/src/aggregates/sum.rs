@@ -156,21 +156,21 @@ impl Digits {
 
     fn plus(&self, other: &Self) -> Self {
         let exponent = self.exponent.min(other.exponent);
-        let mut places = Vec::new();
+        let mut digit_sums = Vec::new();
         for term in [self, other] {
             let first = (term.exponent - exponent) as usize;
-            places.resize(places.len().max(first + term.digits.len()), 0);
-            places[first..].iter_mut().zip(&term.digits).for_each(|(place, digit)| *place += digit);
+            digit_sums.resize(digit_sums.len().max(first + term.digits.len()), 0);
+            digit_sums[first..].iter_mut().zip(&term.digits).for_each(|(sum, digit)| *sum += digit);
         }
-        Self::new(places, exponent)
+        Self::new(digit_sums, exponent)
     }
 
     fn times(&self, other: &Self) -> Self {
-        let mut places = vec![0; self.digits.len() + other.digits.len()];
+        let mut digit_sums = vec![0; self.digits.len() + other.digits.len()];
         for (first, factor) in self.digits.iter().enumerate() {
-            places[first..].iter_mut().zip(&other.digits).for_each(|(place, digit)| *place += factor * digit);
+            digit_sums[first..].iter_mut().zip(&other.digits).for_each(|(sum, digit)| *sum += factor * digit);
         }
-        Self::new(places, self.exponent + other.exponent)
+        Self::new(digit_sums, self.exponent + other.exponent)
     }
 
     /// A long division. A divisor has at most 20 digits, so 60 more places give more digits than a double has.

@@ -328,11 +328,11 @@ fn a_damaged_accumulator_gives_no_panic() {
     let aggregator = aggregator("JSON", calls, true);
     let batch = batch(0, &["1e20", "-1e-20"]);
     let intact = fold(&aggregator, &[], &batch).expect("it folds");
-    for place in 0..intact.len() {
-        assert!(aggregator.result(&group(&[intact.slice(..place)], 0)).is_err(), "cut at {place}");
+    for position in 0..intact.len() {
+        assert!(aggregator.result(&group(&[intact.slice(..position)], 0)).is_err(), "cut at {position}");
         for byte in [0, b'\n', 0x7f, 0xff] {
             let mut damaged = intact.to_vec();
-            damaged[place] = byte;
+            damaged[position] = byte;
             let damaged = [Bytes::from(damaged), intact.clone()];
             let results = [
                 aggregator.result(&group(&damaged[..1], 0)).map(drop),
@@ -340,7 +340,7 @@ fn a_damaged_accumulator_gives_no_panic() {
                 fold(&aggregator, &damaged[..1], &batch).map(drop),
                 subtract(&aggregator, damaged[0].clone(), &batch).map(drop),
             ];
-            assert!(place > 0 || results.iter().all(Result::is_err), "another version is rejected");
+            assert!(position > 0 || results.iter().all(Result::is_err), "another version is rejected");
         }
     }
 }

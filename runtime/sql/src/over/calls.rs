@@ -37,9 +37,9 @@ pub(super) enum Function {
         value: Bound,
         default: Bound,
     },
-    /// The value of the frame's row at the zero-based position `place`, or of its last row if that is `None`.
+    /// The value of the frame's row at this zero-based position, or of its last row if that is `None`.
     InFrame {
-        place: Option<u64>,
+        position: Option<u64>,
         value: Bound,
     },
     /// An aggregate over the frame. Without `subtracts`, a frame whose start has moved is computed again.
@@ -178,7 +178,7 @@ fn bind_function(call: &OverCall, span: Span, scope: &mut dyn Scope) -> Result<O
             let number = arguments.get(1).map_or(Ok(1), |number| count(number, 1, scope))?;
             let value = bind(&arguments[0], scope)?;
             let ty = value.ty().clone();
-            (Function::InFrame { place: (function != OverFunction::LastValue).then_some(number - 1), value }, ty)
+            (Function::InFrame { position: (function != OverFunction::LastValue).then_some(number - 1), value }, ty)
         }
     }))
 }

@@ -224,8 +224,8 @@ fn value_of(
             .checked_add_signed(*distance)
             .filter(|other| *other < count)
             .map_or((index, default), |other| (other, value)),
-        Function::InFrame { place, value } => {
-            let source = place.map_or(cursor.end.checked_sub(1), |place| Some(cursor.start + place));
+        Function::InFrame { position, value } => {
+            let source = position.map_or(cursor.end.checked_sub(1), |position| Some(cursor.start + position));
             let Some(source) = source.filter(|at| (cursor.start..cursor.end).contains(at)) else {
                 return Ok(Value::Null);
             };

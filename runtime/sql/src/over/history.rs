@@ -144,7 +144,7 @@ fn first_needed(plan: &OverPlan, cursors: &Cursors) -> u64 {
         plan.added.iter().zip(&cursors.frames).map(|(column, cursor)| match (&column.function, column.frame) {
             (Function::Neighbour { distance, .. }, _) => cursors.next.saturating_add_signed(*distance),
             (_, Some(frame)) if frame.start.is_finite() => cursor.start,
-            (Function::InFrame { place: None, .. }, _) => cursor.end.saturating_sub(1),
+            (Function::InFrame { position: None, .. }, _) => cursor.end.saturating_sub(1),
             (_, Some(_)) => cursor.end,
             (_, None) => cursors.next,
         });
@@ -153,11 +153,11 @@ fn first_needed(plan: &OverPlan, cursors: &Cursors) -> u64 {
 
 /// Returns the number of first rows of a partition that must be kept forever.
 fn pinned_rows(plan: &OverPlan) -> u64 {
-    let places = plan.added.iter().filter_map(|column| match column.function {
-        Function::InFrame { place, .. } if column.frame?.start.is_infinite() => place,
+    let positions = plan.added.iter().filter_map(|column| match column.function {
+        Function::InFrame { position, .. } if column.frame?.start.is_infinite() => position,
         _ => None,
     });
-    places.max().map_or(0, |place| place + 1)
+    positions.max().map_or(0, |position| position + 1)
 }
 
 /// The cursors, and the number of the next set of peers.

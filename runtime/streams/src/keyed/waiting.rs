@@ -60,11 +60,11 @@ impl Arrivals<'_> {
                 if self.options.skip_cause(record).is_some() {
                     outcome.skipped += 1;
                 } else {
-                    let place = record.place(self.calls);
-                    encode(record, place, &mut encoded);
+                    let position = record.place(self.calls);
+                    encode(record, position, &mut encoded);
                     bytes += encoded.len();
-                    let bounds = self.next_bounds(record.time, place, &mut outcome);
-                    let origin = Origin { newest: record.time.0, first: place.offset, ..Origin::NONE };
+                    let bounds = self.next_bounds(record.time, position, &mut outcome);
+                    let origin = Origin { newest: record.time.0, first: position.offset, ..Origin::NONE };
                     let accumulator = Some(encoded[..].into());
                     let part =
                         GroupPart { origin, accumulator, row_count: record.item_index, ..GroupPart::empty(bounds) };
@@ -79,7 +79,7 @@ impl Arrivals<'_> {
 
     /// A late record follows all events that are due at its arrival. So its place does not depend on how many of them
     /// are done.
-    fn next_bounds(&mut self, time: Timestamp, place: RecordPlace<'_>, outcome: &mut Outcome) -> Bounds {
+    fn next_bounds(&mut self, time: Timestamp, position: RecordPlace<'_>, outcome: &mut Outcome) -> Bounds {
         let sequence = self.progress.next_sequence() % (1 << SEQUENCE_BITS);
         let start = Bounds::FIRST_WAITING_START + sequence;
         let end = TIMER_BASE + time.0;
@@ -89,8 +89,8 @@ impl Arrivals<'_> {
             outcome.late.push(LateRecord { index: outcome.used, windows: Vec::new(), stream_time });
         }
         if !is_late {
-            let source = self.names.index_of(place.topic) as u64;
-            let rank = (source * u64::from(PARTITIONS_MAX) + u64::from(place.partition.0)).cast_signed();
+            let source = self.names.index_of(position.topic) as u64;
+            let rank = (source * u64::from(PARTITIONS_MAX) + u64::from(position.partition.0)).cast_signed();
             return Bounds { start: start + (rank << SEQUENCE_BITS), end };
         }
         let bounds = Bounds { start: start + (LATE_RANK << SEQUENCE_BITS), end: self.progress.open_from - 1 };
@@ -118,11 +118,11 @@ pub(super) fn read(part: &GroupPart) -> WaitingRecord {
 }
 
 /// `broker/docs/internals/formats/processor-state.md` describes the bytes.
-fn encode(record: &KeyedRecord<'_>, place: RecordPlace<'_>, bytes: &mut Vec<u8>) {
+fn encode(record: &KeyedRecord<'_>, position: RecordPlace<'_>, bytes: &mut Vec<u8>) {
     bytes.clear();
     bytes.put_i64_le(record.stored_at.0);
-    bytes.put_u32_le(place.partition.0);
-    put_sized(bytes, place.topic.as_bytes());
+    bytes.put_u32_le(position.partition.0);
+    put_sized(bytes, position.topic.as_bytes());
     put_sized(bytes, record.group.as_bytes());
     put_record(bytes, record.key, record.value, record.headers);
     if let Some(stored) = record.stored {

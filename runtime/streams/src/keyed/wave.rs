@@ -114,7 +114,7 @@ pub(super) struct Key {
 struct Input {
     index: usize,
     /// The value for [`Event::place`].
-    place: u32,
+    item_index: u32,
     time: Timestamp,
     due: i64,
     /// The next input of its key.
@@ -193,7 +193,7 @@ impl<'a> Wave<'a> {
             self.times.due = due;
         }
         self.bytes += record.size_bytes();
-        self.add_input(store, slot, Input { index, place: record.item_index, time: record.time, due, next: None });
+        self.add_input(store, slot, Input { index, item_index: record.item_index, time: record.time, due, next: None });
     }
 
     /// Adds a waiting record of the key with this slot, as a step.
@@ -201,11 +201,11 @@ impl<'a> Wave<'a> {
         let due = waited.bounds.end - TIMER_BASE;
         let index = self.due_records.len();
         let time = waited.record.time;
-        let place = waited.record.item_index;
+        let item_index = waited.record.item_index;
         self.bytes += waited.record.record.size_bytes();
         self.steps += 1;
         self.due_records.push(waited);
-        self.add_input(store, slot, Input { index, place, time, due, next: None });
+        self.add_input(store, slot, Input { index, item_index, time, due, next: None });
     }
 
     fn add_input(&mut self, store: &Store, slot: Slot, input: Input) {
@@ -301,8 +301,8 @@ impl Wave<'_> {
     /// wave of one step, a call has one event, so that the first waiting key is the one that fails.
     fn call(&mut self, has_more: impl Fn(&Self, usize) -> bool) -> Result<(), ModuleCallError> {
         let count = if self.steps == 1 { 1 } else { self.waiting.len().min(STATEFUL_CALL_EVENTS_MAX) };
-        for place in 0..count {
-            self.expire(self.waiting[place]);
+        for position in 0..count {
+            self.expire(self.waiting[position]);
         }
         let events: Vec<_> = self.waiting.iter().take(count).map(|key| self.next_event(*key)).collect();
         let StatefulAggregator { names, state_bytes_max, .. } = self.module;
@@ -359,7 +359,7 @@ impl Wave<'_> {
         let input = &self.inputs[key.next.expect("a waiting key has an event")];
         let (group, record) = self.event_record(input.index);
         let timer = key.timer.map(Timestamp);
-        Event { key: group, time: input.time, state, timer, record: Some(record), place: input.place, must_reach: None }
+        Event { key: group, time: input.time, state, timer, record: Some(record), place: input.item_index, must_reach: None }
     }
 
     /// The group key and the record of an input.
@@ -382,7 +382,7 @@ impl Wave<'_> {
         let fired = self.due_timer(index);
         let key = &mut self.keys[index];
         let input = key.next.map(|input| &self.inputs[input]);
-        let place = input.map_or(0, |input| input.index);
+        let input_index = input.map_or(0, |input| input.index);
         if let Update::Set(state) = &state {
             self.bytes += state.len();
         }
@@ -402,9 +402,9 @@ impl Wave<'_> {
         for (output, record) in emit {
             let (input, record) = match fired {
                 Some(fired) => (None, with_timer_defaults(record, &key.name, fired)),
-                None => (Some(place), record),
+                None => (Some(input_index), record),
             };
-            self.emitted.push((place, Emission { key: key.name.clone(), input, output, record }));
+            self.emitted.push((input_index, Emission { key: key.name.clone(), input, output, record }));
         }
     }
 
@@ -435,7 +435,7 @@ impl<'a> Wave<'a> {
     /// The emitted records, in the order of the input.
     pub(super) fn take_emitted(&mut self) -> impl Iterator<Item = Emission> {
         if self.call_count > 1 {
-            self.emitted.sort_by_key(|(place, _)| *place);
+            self.emitted.sort_by_key(|(input_index, _)| *input_index);
         }
         self.emitted.drain(..).map(|(_, emission)| emission)
     }

@@ -38,8 +38,8 @@ impl Operator {
         self.store.set_file(file);
     }
 
-    /// Lets a new operator continue at the last checkpoint of a file, and returns the `place` of that checkpoint. Then
-    /// it can [restore](Self::restore) the later commits.
+    /// Lets a new operator continue at the last checkpoint of a file, and returns the `position` of that checkpoint.
+    /// Then it can [restore](Self::restore) the later commits.
     ///
     /// # Errors
     /// If the file fails, or has no checkpoint for this kind of operator. The operator is then unusable.
@@ -56,8 +56,8 @@ impl Operator {
         self.store.check_file().map(|()| head.place)
     }
 
-    /// Writes the committed values that the file lacks. `place` says which commit this is. Entries leave memory, and
-    /// each group can be [evicted](Self::evict) until it changes. It also removes a part of the
+    /// Writes the committed values that the file lacks. `position` says which commit this is. Entries leave memory,
+    /// and each group can be [evicted](Self::evict) until it changes. It also removes a part of the
     /// [garbage](Self::file_has_garbage).
     ///
     /// # Errors
@@ -65,8 +65,8 @@ impl Operator {
     ///
     /// # Panics
     /// Without a file.
-    pub fn checkpoint(&mut self, place: &[u8]) -> Result<(), FileError> {
-        let place = Bytes::copy_from_slice(place);
+    pub fn checkpoint(&mut self, position: &[u8]) -> Result<(), FileError> {
+        let place = Bytes::copy_from_slice(position);
         let head =
             CheckpointHead { format: FILE_FORMAT, progress: self.committed.clone(), log: self.log.extent, place };
         self.store.checkpoint(&serde_json::to_vec(&head).expect("the head has a JSON form"))?;

@@ -45,10 +45,10 @@ impl Operator {
     pub fn test_migration(&self, new: Calls<'_>, old: &dyn Aggregator) -> Result<(), ModuleCallError> {
         let version = new.aggregator.state_version();
         let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(()) };
-        let mut place = ScanPlace::START;
-        while !matches!(place, ScanPlace::End) {
+        let mut cursor = ScanPlace::START;
+        while !matches!(cursor, ScanPlace::End) {
             let mut portion = Portion::default();
-            place = self.store.scan(&place, "", |group, _| {
+            cursor = self.store.scan(&cursor, "", |group, _| {
                 if portion.is_full() {
                     return Break(());
                 }

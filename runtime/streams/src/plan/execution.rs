@@ -215,27 +215,27 @@ fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord
     let first = groups.iter().filter_map(|group| group.records.first()).min().map_or(0, |index| *index as usize);
     let end = groups.iter().filter_map(|group| group.records.last()).max().map_or(0, |index| *index as usize + 1);
     let records = &records[first..end];
-    let mut places = vec![None; end - first];
-    groups.iter().flat_map(|group| &group.records).for_each(|index| places[*index as usize - first] = Some(0));
+    let mut new_indexes = vec![None; end - first];
+    groups.iter().flat_map(|group| &group.records).for_each(|index| new_indexes[*index as usize - first] = Some(0));
     let mut sections = Vec::new();
     let mut writer = SectionWriter::default();
     let mut last = None;
     let reads_places = calls.aggregator.reads_places();
-    let selected = places.iter_mut().zip(records).filter(|(place, _)| place.is_some());
-    for (index, (place, record)) in (0..).zip(selected) {
+    let selected = new_indexes.iter_mut().zip(records).filter(|(new_index, _)| new_index.is_some());
+    for (index, (new_index, record)) in (0..).zip(selected) {
         let origin = if reads_places { record.origin } else { None };
         if index > 0 && !shares_section(last, origin) {
             sections.push(finish_section(mem::take(&mut writer), last, calls));
         }
         let offset = origin.map_or(record.offset, |origin| origin.offset);
         writer.push(offset, record.time, record.key, record.value, record.headers);
-        (*place, last) = (Some(index), origin);
+        (*new_index, last) = (Some(index), origin);
     }
     sections.push(finish_section(writer, last, calls));
     for index in groups.iter_mut().flat_map(|group| &mut group.records) {
-        *index = places[*index as usize - first].expect("the record was selected");
+        *index = new_indexes[*index as usize - first].expect("the record was selected");
     }
-    let selected = (first..).zip(places).filter_map(|(index, place)| place.and(Some(index)));
+    let selected = (first..).zip(new_indexes).filter_map(|(index, new_index)| new_index.and(Some(index)));
     (CallBatch { moment: calls.moment, sections }, selected.collect())
 }
 

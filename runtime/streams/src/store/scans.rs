@@ -55,11 +55,11 @@ impl Store {
     /// phase begins at the key `first`. `visit` also gets the slot of a group in memory.
     pub(crate) fn scan(
         &self,
-        place: &ScanPlace,
+        cursor: &ScanPlace,
         first: &str,
         mut visit: impl FnMut(&Group, Option<Slot>) -> ControlFlow<()>,
     ) -> ScanPlace {
-        match place {
+        match cursor {
             ScanPlace::Memory(from) => {
                 let mut unsaved =
                     self.groups_from(*from).filter(|(slot, _)| self.cache.standing(*slot) == Standing::New);

@@ -50,7 +50,7 @@ impl TryFrom<CommitFields> for CommitGroup {
             // Java clients send an empty list for an absent one.
             (Some(cursor), offsets) if offsets.as_ref().is_none_or(Vec::is_empty) => Ok(Self::Cursor { cursor }),
             (None, Some(offsets)) => {
-                Ok(Self::Offsets { offsets: offsets.into_iter().map(|Object(place)| place).collect() })
+                Ok(Self::Offsets { offsets: offsets.into_iter().map(|Object(offset)| offset).collect() })
             }
             _ => Err(NotOne),
         }

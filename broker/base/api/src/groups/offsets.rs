@@ -132,14 +132,14 @@ mod tests {
 
     #[test]
     fn places_are_numbers_or_words() {
-        for (text, place) in [
+        for (text, expected) in [
             ("7", OffsetPlace::At(7)),
             ("\"earliest\"", OffsetPlace::Earliest),
             ("\"latest\"", OffsetPlace::Latest),
             ("\"time:1700000000123\"", OffsetPlace::Time(1_700_000_000_123)),
         ] {
-            assert_eq!(serde_json::from_str::<OffsetPlace>(text).expect(text), place);
-            assert_eq!(serde_json::to_string(&place).expect("plain"), text);
+            assert_eq!(serde_json::from_str::<OffsetPlace>(text).expect(text), expected);
+            assert_eq!(serde_json::to_string(&expected).expect("plain"), text);
         }
         for bad in ["-1", "1.5", "9007199254740992", "\"7\"", "\"time:\"", "\"time:9007199254740992\"", "null", "{}"] {
             let error = serde_json::from_str::<OffsetPlace>(bad).expect_err(bad).to_string();

@@ -51,8 +51,8 @@ impl Schema {
         let mut text = json::check(text).map_err(Mismatch::not_json)?;
         let mut storing = Storing { input, has_changed: false, doubt: None };
         let mut stored_form = Vec::new();
-        if let Some(places) = self.places(message) {
-            storing.write(places, text, &mut stored_form)?;
+        if let Some(logical_types) = self.logical_types(message) {
+            storing.write(logical_types, text, &mut stored_form)?;
             // The JSON of a JSON Schema is stored with its spaces.
             if storing.has_changed {
                 text = json::check(&stored_form).map_err(Mismatch::not_json)?;
@@ -144,7 +144,7 @@ impl Schema {
 fn is_unchanged(origin: Origin<'_>, text: &str, pointer: &str) -> bool {
     let Some((writer, message, payload)) = origin.payload() else { return false };
     let mut decoded = Vec::new();
-    writer.places(message).is_some()
+    writer.logical_types(message).is_some()
         && writer.decode(message, payload, &mut decoded).is_ok()
         && pointer.parse::<JsonPointer>().is_ok_and(|pointer| pointer.find(&decoded) == pointer.find(text.as_bytes()))
 }

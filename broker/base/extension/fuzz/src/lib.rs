@@ -36,13 +36,13 @@ pub fn answer(bytes: &[u8]) -> [bool; 7] {
     if let Some(verdicts) = &json {
         judged(verdicts, expected);
     }
-    let places: Vec<u32> =
+    let indexes: Vec<u32> =
         rest.chunks_exact(4).map(|four| u32::from_le_bytes(four.try_into().expect("four"))).collect();
-    let kept = check_verdicts(&Verdicts::Keep(places.clone()), expected, &LIMITS).is_ok();
-    assert_eq!(kept, places.is_sorted_by(|a, b| a < b) && places.iter().all(|place| (*place as usize) < expected));
-    let partitions: Vec<_> = places.iter().copied().map(PartitionIndex).collect();
+    let kept = check_verdicts(&Verdicts::Keep(indexes.clone()), expected, &LIMITS).is_ok();
+    assert_eq!(kept, indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (*index as usize) < expected));
+    let partitions: Vec<_> = indexes.iter().copied().map(PartitionIndex).collect();
     let placed = check_partitions(&partitions, expected, 7).is_ok();
-    assert_eq!(placed, places.len() == expected && places.iter().all(|partition| *partition < 7));
+    assert_eq!(placed, indexes.len() == expected && indexes.iter().all(|partition| *partition < 7));
     let accumulators = decode_accumulators(shared.clone(), expected, &LIMITS);
     if let Ok(accumulators) = &accumulators {
         assert_eq!(accumulators.len(), expected);
@@ -52,7 +52,7 @@ pub fn answer(bytes: &[u8]) -> [bool; 7] {
     if let Ok(values) = &values {
         assert_eq!(values.len(), expected);
     }
-    assignment(&places);
+    assignment(&indexes);
     section(rest, *bytes.first().expect("there is one"));
     let text = String::from_utf8_lossy(rest);
     let reacted = reactions(&text, expected);

@@ -58,11 +58,11 @@ pub fn read_assignment(
     let mut assignment = Assignment::with_capacity(answer.len());
     for (AssignorMember { member_id, .. }, list) in input.members.iter().zip(answer) {
         let mut partitions = Vec::new();
-        for (place, partition) in list {
-            let Some(topic) = input.topics.get(place as usize) else {
+        for (topic_index, partition) in list {
+            let Some(topic) = input.topics.get(topic_index as usize) else {
                 let member = member_id.clone();
                 let topics = input.topics.len();
-                return Err(AssignmentError::UnknownTopic { member, place, topics });
+                return Err(AssignmentError::UnknownTopic { member, place: topic_index, topics });
             };
             partitions.push(TopicPartition { topic: topic.topic, partition: PartitionIndex(partition) });
         }

@@ -20,7 +20,7 @@ pub struct CallRecord<'a> {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i64,
     section: &'a CallSection,
-    place: usize,
+    index: usize,
 }
 
 /// A header of a record: its name, and bytes or null.
@@ -44,7 +44,7 @@ pub struct CallRecords<'a> {
     /// The remaining records of the section.
     left: u32,
     at: usize,
-    place: usize,
+    index: usize,
 }
 
 impl<'a> CallRecord<'a> {
@@ -57,7 +57,7 @@ impl<'a> CallRecord<'a> {
         if self.header_bytes == [0] {
             return Ok(Vec::new());
         }
-        self.read_headers().ok_or(MalformedRecord { place: self.place, detail: "its headers are malformed" })
+        self.read_headers().ok_or(MalformedRecord { place: self.index, detail: "its headers are malformed" })
     }
 
     /// The value of the last header with this name.
@@ -124,7 +124,7 @@ impl<'a> CallRecord<'a> {
 impl<'a> CallRecords<'a> {
     #[inline]
     pub(super) fn new(sections: &'a [CallSection]) -> Self {
-        Self { sections: sections.iter(), section: None, left: 0, at: 0, place: 0 }
+        Self { sections: sections.iter(), section: None, left: 0, at: 0, index: 0 }
     }
 
     /// The start of the next record: its position in the section, and the number of records before it there.
@@ -160,7 +160,7 @@ impl<'a> CallRecords<'a> {
             timestamp_delta,
             offset_delta,
             section,
-            place: self.place,
+            index: self.index,
         })
     }
 
@@ -168,7 +168,7 @@ impl<'a> CallRecords<'a> {
     fn end(&mut self, detail: &'static str) -> Option<Result<CallRecord<'a>, MalformedRecord>> {
         self.sections = [].iter();
         self.section = None;
-        Some(Err(MalformedRecord { place: self.place, detail }))
+        Some(Err(MalformedRecord { place: self.index, detail }))
     }
 }
 
@@ -190,7 +190,7 @@ impl<'a> Iterator for CallRecords<'a> {
         };
         let Some(record) = self.record(section) else { return self.end("it is malformed") };
         self.left -= 1;
-        self.place += 1;
+        self.index += 1;
         Some(Ok(record))
     }
 }

@@ -50,7 +50,7 @@ pub fn check_verdicts(
     limits: &ModuleResultLimits,
 ) -> Result<(), ModuleResultError> {
     match verdicts {
-        Verdicts::Keep(places) => check_places(places, records),
+        Verdicts::Keep(indexes) => check_kept_indexes(indexes, records),
         Verdicts::Each(each) if each.len() != records => {
             Err(ModuleResultError::Count { expected: records, got: each.len() })
         }
@@ -67,16 +67,16 @@ pub fn check_verdicts(
     }
 }
 
-fn check_places(places: &[u32], records: usize) -> Result<(), ModuleResultError> {
+fn check_kept_indexes(indexes: &[u32], records: usize) -> Result<(), ModuleResultError> {
     let mut before = None;
-    for (item, place) in places.iter().copied().enumerate() {
-        if let Some(before) = before.filter(|before| *before >= place) {
-            return Err(ModuleResultError::Order { item, place, before });
+    for (item, index) in indexes.iter().copied().enumerate() {
+        if let Some(before) = before.filter(|before| *before >= index) {
+            return Err(ModuleResultError::Order { item, place: index, before });
         }
-        if place as usize >= records {
-            return Err(ModuleResultError::OutOfRange { item, place, records });
+        if index as usize >= records {
+            return Err(ModuleResultError::OutOfRange { item, place: index, records });
         }
-        before = Some(place);
+        before = Some(index);
     }
     Ok(())
 }

@@ -159,7 +159,7 @@ impl Groups {
             bytes.extend_from_slice(&len_u32(group.accumulators.len()).to_le_bytes());
             group.accumulators.iter().for_each(|accumulator| put_bytes(&mut bytes, accumulator));
             bytes.extend_from_slice(&len_u32(group.records.len()).to_le_bytes());
-            group.records.iter().for_each(|place| bytes.extend_from_slice(&place.to_le_bytes()));
+            group.records.iter().for_each(|index| bytes.extend_from_slice(&index.to_le_bytes()));
         }
         bytes
     }

@@ -42,8 +42,8 @@ struct ObjectVisitor<T>(PhantomData<T>);
 pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, JsonFormError> {
     let mut text = Vec::with_capacity(256 * events.events.len());
     text.push(b'[');
-    for (place, event) in events.events.iter().enumerate() {
-        text.extend_from_slice(if place == 0 { b"{\"key\":" } else { b",{\"key\":" });
+    for (index, event) in events.events.iter().enumerate() {
+        text.extend_from_slice(if index == 0 { b"{\"key\":" } else { b",{\"key\":" });
         json::write_string(event.key, &mut text);
         put_member(&mut text, b",\"time\":", event.time.0);
         if let Some(state) = event.state {
@@ -55,7 +55,7 @@ pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, Json
         }
         if let Some(record) = event.record {
             if !fields.contains(Fields::VALUE) && record.value.is_some_and(|value| json::check(value).is_err()) {
-                return Err(JsonFormError::Record { place, part: "value", wanted: "JSON" });
+                return Err(JsonFormError::Record { place: index, part: "value", wanted: "JSON" });
             }
             text.extend_from_slice(b",\"source\":");
             json::write_string(events.names.source_of(record.topic), &mut text);
@@ -65,11 +65,11 @@ pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, Json
                 value: record.value.map(Unmarked::unmarked),
                 headers: headers.iter().map(|header| (&*header.name, header.value.as_deref())).collect(),
                 timestamp: event.time,
-                place: (record.topic, record.partition, record.offset),
+                position: (record.topic, record.partition, record.offset),
             };
-            let shown = show(parts, fields, place)?;
+            let shown = show(parts, fields, index)?;
             if shown.has_unreadable_value() {
-                return Err(JsonFormError::Record { place, part: "value", wanted: "JSON" });
+                return Err(JsonFormError::Record { place: index, part: "value", wanted: "JSON" });
             }
             put_member(&mut text, b",\"record\":", shown);
         }

@@ -39,7 +39,7 @@ pub(super) struct RecordParts<'a> {
     pub(super) value: Option<&'a [u8]>,
     pub(super) headers: Vec<CallHeader<'a>>,
     pub(super) timestamp: Timestamp,
-    pub(super) place: (&'a str, PartitionIndex, Offset),
+    pub(super) position: (&'a str, PartitionIndex, Offset),
 }
 
 /// A record as the module receives it, with only the parts that it declares.
@@ -54,7 +54,7 @@ pub(super) struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none", flatten)]
-    place: Option<RecordPosition<'a>>,
+    position: Option<RecordPosition<'a>>,
     /// See [`Fields::UNREADABLE`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unreadable: Vec<&'static str>,
@@ -116,8 +116,8 @@ pub(super) struct Few<T, const MAX: usize>(pub(super) Vec<T>);
 /// The first record without a JSON form.
 pub fn encode_json(batch: &CallBatch, fields: Fields) -> Result<String, JsonFormError> {
     let mut text = String::from("[");
-    for (place, record) in batch.records().enumerate() {
-        if place > 0 {
+    for (index, record) in batch.records().enumerate() {
+        if index > 0 {
             text.push(',');
         }
         let record = record?;
@@ -126,9 +126,9 @@ pub fn encode_json(batch: &CallBatch, fields: Fields) -> Result<String, JsonForm
             value: record.value,
             headers: if fields.contains(Fields::HEADERS) { record.headers()? } else { Vec::new() },
             timestamp: record.timestamp,
-            place: (record.topic.as_str(), record.partition, record.offset),
+            position: (record.topic.as_str(), record.partition, record.offset),
         };
-        let shown = show(parts, fields, place)?;
+        let shown = show(parts, fields, index)?;
         text.push_str(&serde_json::to_string(&shown).expect("texts and numbers can be JSON"));
     }
     text.push(']');
@@ -161,12 +161,12 @@ pub(super) fn json_error(error: serde_json::Error) -> ModuleResultError {
     ModuleResultError::json(error.to_string())
 }
 
-pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Result<Shown<'_>, JsonFormError> {
+pub(super) fn show(record: RecordParts<'_>, fields: Fields, index: usize) -> Result<Shown<'_>, JsonFormError> {
     let mut shown = Shown::default();
     if fields.contains(Fields::KEY) {
         shown.key = record.key.map(str::from_utf8).transpose().ok();
         if shown.key.is_none() {
-            shown.add_unreadable("key", fields, JsonFormError::Record { place, part: "key", wanted: "UTF-8" })?;
+            shown.add_unreadable("key", fields, JsonFormError::Record { place: index, part: "key", wanted: "UTF-8" })?;
         }
     }
     if fields.contains(Fields::VALUE)
@@ -174,21 +174,21 @@ pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Res
     {
         shown.value = serde_json::from_slice(value).ok();
         if shown.value.is_none() {
-            shown.add_unreadable("value", fields, JsonFormError::Record { place, part: "value", wanted: "JSON" })?;
+            shown.add_unreadable("value", fields, JsonFormError::Record { place: index, part: "value", wanted: "JSON" })?;
         }
     }
     if fields.contains(Fields::HEADERS) {
         let headers: Vec<_> = record.headers.into_iter().map(|(name, value)| (name, value.map(header_value))).collect();
         if headers.iter().any(|(_, value)| matches!(value, Some(HeaderValue::Bytes { .. }))) {
-            let error = JsonFormError::Record { place, part: "header value", wanted: "UTF-8" };
+            let error = JsonFormError::Record { place: index, part: "header value", wanted: "UTF-8" };
             shown.add_unreadable("headers", fields, error)?;
         }
         shown.headers = Some(headers);
     }
     shown.timestamp = fields.contains(Fields::TIMESTAMP).then_some(record.timestamp.0);
     if fields.contains(Fields::PLACE) {
-        let (topic, partition, offset) = record.place;
-        shown.place = Some(RecordPosition { topic, partition: partition.0, offset: offset.0 });
+        let (topic, partition, offset) = record.position;
+        shown.position = Some(RecordPosition { topic, partition: partition.0, offset: offset.0 });
     }
     Ok(shown)
 }

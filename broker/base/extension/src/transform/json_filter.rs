@@ -61,9 +61,9 @@ impl JsonFilter {
 impl Transform for JsonFilter {
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
         let mut kept = Vec::new();
-        for (place, record) in (0..).zip(batch.records()) {
+        for (index, record) in (0..).zip(batch.records()) {
             if self.keeps(record?.value) {
-                kept.push(place);
+                kept.push(index);
             }
         }
         Ok(Verdicts::Keep(kept))

@@ -138,7 +138,7 @@ impl ConnectPlaces {
             Self::Value(kind) if write(*kind, json, reader, out).is_some() => (),
             Self::Fields(_) | Self::Each(_) if json.starts_with(['{', '[']) => {
                 json::rewrite_parts(json, out, &mut |name, part, out| match (self.part(name), part_of(reader, name)) {
-                    (Some(places), Some(reader)) => places.rewrite(part, reader, part_of, out, write),
+                    (Some(logical_types), Some(reader)) => logical_types.rewrite(part, reader, part_of, out, write),
                     _ => out.extend_from_slice(part.as_bytes()),
                 });
             }

@@ -121,7 +121,7 @@ fn write_magnitude(mut magnitude: &mut [u8], out: &mut Vec<u8>) {
             *byte = (rest / 10_u64.pow(GROUP_DIGITS)) as u8;
             rest %= 10_u64.pow(GROUP_DIGITS);
         }
-        out.extend((0..GROUP_DIGITS).map(|place| b'0' + (rest / 10_u64.pow(place) % 10) as u8));
+        out.extend((0..GROUP_DIGITS).map(|power| b'0' + (rest / 10_u64.pow(power) % 10) as u8));
     }
     while out.pop_if(|digit| *digit == b'0').is_some() {}
     out[start..].reverse();

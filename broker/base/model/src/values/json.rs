@@ -577,9 +577,9 @@ mod tests {
     #[test]
     fn the_first_quote_is_found_at_each_place_of_each_length() {
         for length in 0..220 {
-            for place in 0..=length {
-                let text = "a".repeat(place) + &"\"".repeat(length - place);
-                assert_eq!(plain_length(text.as_bytes()), place, "{text}");
+            for position in 0..=length {
+                let text = "a".repeat(position) + &"\"".repeat(length - position);
+                assert_eq!(plain_length(text.as_bytes()), position, "{text}");
             }
         }
     }
@@ -589,9 +589,9 @@ mod tests {
         for length in [1, 7, 12, 13, 14, 15, 16, 17, 33, 150] {
             let digits = "1".repeat(length);
             for text in [format!(r#"["{digits}"]"#), format!("[{digits}]"), digits] {
-                for (place, byte) in (0..text.len()).flat_map(|place| (0..0x80).map(move |byte| (place, byte))) {
+                for (position, byte) in (0..text.len()).flat_map(|position| (0..0x80).map(move |byte| (position, byte))) {
                     let mut bytes = text.clone().into_bytes();
-                    bytes[place] = byte;
+                    bytes[position] = byte;
                     let is_valid = serde_json::from_slice::<IgnoredAny>(&bytes).is_ok();
                     assert_eq!(check(&bytes).is_ok(), is_valid, "{}", bytes.escape_ascii());
                 }

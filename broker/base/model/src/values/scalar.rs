@@ -131,19 +131,19 @@ impl<'a> Digits<'a> {
 
     /// The number times 10 to this power, rounded down, and whether that is exact. None beyond 128 bits.
     pub(crate) fn scaled(&self, power: i64) -> Option<(i128, bool)> {
-        let mut places = self.whole.len() as i64 + self.exponent + power;
+        let mut whole_digits = self.whole.len() as i64 + self.exponent + power;
         let mut number = 0_i128;
         let mut is_exact = true;
         for digit in self.whole.bytes().chain(self.fraction.bytes()) {
-            if places > 0 {
+            if whole_digits > 0 {
                 number = number.checked_mul(10)?.checked_add((digit - b'0').into())?;
-                places -= 1;
+                whole_digits -= 1;
             } else {
                 is_exact &= digit == b'0';
             }
         }
-        if places > 0 && number != 0 {
-            number = number.checked_mul(10_i128.checked_pow(places.try_into().ok()?)?)?;
+        if whole_digits > 0 && number != 0 {
+            number = number.checked_mul(10_i128.checked_pow(whole_digits.try_into().ok()?)?)?;
         }
         Some((if self.is_negative { -number - i128::from(!is_exact) } else { number }, is_exact))
     }

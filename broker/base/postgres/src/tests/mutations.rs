@@ -37,8 +37,8 @@ proptest! {
         edits in vec((any::<Index>(), 0..3_usize, vec(prop_oneof![any::<u8>(), select(SIGNS)], 0..3)), 0..4),
     ) {
         let mut bytes = input.get(&INPUTS).clone();
-        for (place, removed, added) in edits {
-            let start = place.index(bytes.len());
+        for (position, removed, added) in edits {
+            let start = position.index(bytes.len());
             bytes.splice(start..bytes.len().min(start + removed), added);
         }
         levada_postgres_fuzz::parse(&bytes);

@@ -37,11 +37,11 @@ impl Suite<'_> {
 
     fn groups_are_apart(&self) {
         let cut = [self.all(), vec![], vec![0], vec![0, 2, 4, 6, 8], vec![1, 3], self.all()];
-        let together = groups((0..).zip(&cut).map(|(i, places)| group(i, None, places)).collect());
+        let together = groups((0..).zip(&cut).map(|(i, indexes)| group(i, None, indexes)).collect());
         let accumulators = self.aggregator.fold(&together, &self.batch, false).expect("a result");
         assert_eq!(accumulators.len(), cut.len(), "one accumulator for each group");
-        for (places, accumulator) in cut.iter().zip(accumulators) {
-            let alone = self.fold(None, places);
+        for (indexes, accumulator) in cut.iter().zip(accumulators) {
+            let alone = self.fold(None, indexes);
             assert_eq!(self.worth(accumulator), self.worth(alone), "the groups of one call are not independent");
         }
         let again = self.aggregator.fold(&together, &self.batch, false);
@@ -139,8 +139,8 @@ impl Suite<'_> {
         (0..).take(self.batch.record_count()).collect()
     }
 
-    fn fold(&self, accumulator: Option<Bytes>, places: &[u32]) -> Bytes {
-        let groups = groups(vec![group(0, accumulator, places)]);
+    fn fold(&self, accumulator: Option<Bytes>, indexes: &[u32]) -> Bytes {
+        let groups = groups(vec![group(0, accumulator, indexes)]);
         only(self.aggregator.fold(&groups, &self.batch, false).unwrap_or_else(|fault| panic!("no fold: {fault}")))
     }
 
@@ -160,12 +160,12 @@ fn groups(groups: Vec<Group>) -> Groups {
     Groups { moment: MOMENT, groups }
 }
 
-fn group(number: i64, accumulator: Option<Bytes>, places: &[u32]) -> Group {
+fn group(number: i64, accumulator: Option<Bytes>, indexes: &[u32]) -> Group {
     Group {
         key: format!("group-{number}"),
         window: None,
         accumulators: accumulator.into_iter().collect(),
-        records: places.to_vec(),
+        records: indexes.to_vec(),
     }
 }
 

@@ -118,10 +118,10 @@ impl Transform for Configured {
         let mut verdicts = Vec::new();
         for record in batch.records() {
             let record = record?;
-            let place = format!("{}/{}/{}", record.topic, record.partition, record.offset);
+            let position = format!("{}/{}/{}", record.topic, record.partition, record.offset);
             verdicts.push(match record.value {
                 Some(b"seed") => Verdict::Emit(vec![emitted(batch.moment.seed.to_string())]),
-                Some(b"where") => Verdict::Emit(vec![emitted(place)]),
+                Some(b"where") => Verdict::Emit(vec![emitted(position)]),
                 value => self.judge(&String::from_utf8_lossy(value.unwrap_or_default()))?,
             });
         }
@@ -129,7 +129,7 @@ impl Transform for Configured {
         if !is_filter {
             return Ok(Verdicts::Each(verdicts));
         }
-        let kept = (0..).zip(&verdicts).filter(|(_, verdict)| **verdict == Verdict::Pass).map(|(place, _)| place);
+        let kept = (0..).zip(&verdicts).filter(|(_, verdict)| **verdict == Verdict::Pass).map(|(index, _)| index);
         Ok(Verdicts::Keep(kept.collect()))
     }
 }
@@ -172,10 +172,10 @@ impl Aggregator for Counting {
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
         for record in batch.records() {
             let record = record?;
-            let place = format!("{} {} {}", record.topic, record.partition, record.offset);
+            let position = format!("{} {} {}", record.topic, record.partition, record.offset);
             let named = record.value.and_then(|value| value.strip_prefix(b"at "));
             if matches!(record.value, Some(b"trap" | b"\"trap\""))
-                || named.is_some_and(|named| named != place.as_bytes())
+                || named.is_some_and(|named| named != position.as_bytes())
             {
                 return Err(stopped(StopCause::Trap, "it trapped"));
             }

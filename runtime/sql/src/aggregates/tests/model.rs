@@ -115,10 +115,10 @@ fn discrete(sorted: &[i64], percent: usize) -> Option<i64> {
 }
 
 fn continuous(sorted: &[i64], percent: usize) -> Option<f64> {
-    let place = sorted.len().checked_sub(1)? * percent;
-    let from = sorted[place / 100];
-    let to = sorted[place.div_ceil(100)];
-    Some(from as f64 + (to - from) as f64 * (place % 100) as f64 / 100.0)
+    let position = sorted.len().checked_sub(1)? * percent;
+    let from = sorted[position / 100];
+    let to = sorted[position.div_ceil(100)];
+    Some(from as f64 + (to - from) as f64 * (position % 100) as f64 / 100.0)
 }
 
 fn aggregator_of(model: &[(&str, Json)], seed: u8, subtract: bool) -> Arc<SqlAggregator> {
@@ -216,10 +216,10 @@ fn merges_equal_the_model_with_and_without_entries() {
         for count in [2, 30, 160, 120] {
             let added = random_rows(count, &mut random);
             let batch = batch(rows.len(), &texts(&added));
-            let place = below(&mut random, parts.len() + 1);
-            plain_parts.insert(place, fold(&sql, &[], &batch).expect("it folds"));
+            let position = below(&mut random, parts.len() + 1);
+            plain_parts.insert(position, fold(&sql, &[], &batch).expect("it folds"));
             parts.insert(
-                place,
+                position,
                 sql.fold_with(&group(&[], count), &batch, false, &mut sets).expect("it folds").remove(0),
             );
             rows.extend(added);

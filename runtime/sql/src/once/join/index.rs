@@ -82,16 +82,16 @@ impl Index {
     /// Builds the index after the last row was added. `spans` has the span of each row, or is empty.
     pub(super) fn sort(&mut self, spans: &[RowSpan]) {
         let unsorted = std::mem::take(&mut self.unsorted);
-        let mut places = vec![0; self.buckets.len() + 1];
-        unsorted.iter().for_each(|(bucket, _)| places[*bucket as usize + 1] += 1);
-        (1..places.len()).for_each(|bucket| places[bucket] += places[bucket - 1]);
+        let mut cursors = vec![0; self.buckets.len() + 1];
+        unsorted.iter().for_each(|(bucket, _)| cursors[*bucket as usize + 1] += 1);
+        (1..cursors.len()).for_each(|bucket| cursors[bucket] += cursors[bucket - 1]);
         self.rows = vec![0; unsorted.len()];
         for (bucket, row) in unsorted {
             levada_model::cancellation_point();
-            self.rows[places[bucket as usize] as usize] = row;
-            places[bucket as usize] += 1;
+            self.rows[cursors[bucket as usize] as usize] = row;
+            cursors[bucket as usize] += 1;
         }
-        self.ends = places;
+        self.ends = cursors;
         if spans.is_empty() {
             return;
         }
