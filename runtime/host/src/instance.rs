@@ -175,7 +175,7 @@ impl Instance {
     /// Whether the instance uses more than half of its memory. Then the next call gets a new one, before this one
     /// fails.
     pub(crate) fn is_full(&self) -> bool {
-        self.store.data().memory.bytes > self.store.data().memory.bytes_max / 2
+        self.store.data().memory.bytes() > self.store.data().memory.bytes_max / 2
     }
 }
 
@@ -217,7 +217,7 @@ impl Run {
             false => all - store.get_fuel().expect("this engine counts instructions"),
         });
         let State { timer, memory, .. } = store.data();
-        CallUsage { cpu: timer.used(), instructions, memory_bytes: memory.bytes as u64 }
+        CallUsage { cpu: timer.used(), instructions, memory_bytes: memory.bytes() as u64 }
     }
 }
 

@@ -54,8 +54,7 @@ pub(crate) struct LogLines {
 pub(crate) struct MemoryLimiter {
     budget: Arc<Budget>,
     idle: Weak<IdleInstances>,
-    /// The size of all memories and tables together, which never shrink.
-    pub(crate) bytes: usize,
+    bytes: usize,
     pub(crate) bytes_max: usize,
     last_growth: usize,
     /// Why the last growth of this call was denied, if it was.
@@ -198,6 +197,11 @@ impl OutputStream {
 }
 
 impl MemoryLimiter {
+    /// The size of all memories and tables together, which never shrink.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns whether the instance may grow by `bytes`.
     fn grow(&mut self, bytes: usize) -> bool {
         self.last_growth = 0;
