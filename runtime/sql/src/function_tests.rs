@@ -110,7 +110,8 @@ fn no_function_panics_with_any_kind_of_arguments() {
             let pairs = values.iter().flat_map(|one| values.map(|others| (*one, others)));
             for (one, others) in pairs.step_by(quick_or_full(4, 1)) {
                 for position in [0, count.saturating_sub(1)].into_iter().take(count.saturating_sub(1).max(1)) {
-                    let arguments: Vec<_> = (0..count).map(|index| if index == position { one } else { others }).collect();
+                    let arguments: Vec<_> =
+                        (0..count).map(|index| if index == position { one } else { others }).collect();
                     outcome(&format!("{}({})", function.name, arguments.join(", ")));
                 }
             }

@@ -82,7 +82,12 @@ impl Wanted {
 
 impl Storing {
     /// Writes JSON that may have both forms.
-    pub(crate) fn write(&mut self, logical_types: &ConnectPlaces, json: &str, out: &mut Vec<u8>) -> Result<(), Mismatch> {
+    pub(crate) fn write(
+        &mut self,
+        logical_types: &ConnectPlaces,
+        json: &str,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Mismatch> {
         if let ConnectPlaces::Value(kind) = logical_types {
             let start = out.len();
             self.write_value(*kind, json, out)?;

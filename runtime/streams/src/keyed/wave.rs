@@ -359,7 +359,15 @@ impl Wave<'_> {
         let input = &self.inputs[key.next.expect("a waiting key has an event")];
         let (group, record) = self.event_record(input.index);
         let timer = key.timer.map(Timestamp);
-        Event { key: group, time: input.time, state, timer, record: Some(record), place: input.item_index, must_reach: None }
+        Event {
+            key: group,
+            time: input.time,
+            state,
+            timer,
+            record: Some(record),
+            place: input.item_index,
+            must_reach: None,
+        }
     }
 
     /// The group key and the record of an input.

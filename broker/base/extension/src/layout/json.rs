@@ -166,7 +166,11 @@ pub(super) fn show(record: RecordParts<'_>, fields: Fields, index: usize) -> Res
     if fields.contains(Fields::KEY) {
         shown.key = record.key.map(str::from_utf8).transpose().ok();
         if shown.key.is_none() {
-            shown.add_unreadable("key", fields, JsonFormError::Record { place: index, part: "key", wanted: "UTF-8" })?;
+            shown.add_unreadable(
+                "key",
+                fields,
+                JsonFormError::Record { place: index, part: "key", wanted: "UTF-8" },
+            )?;
         }
     }
     if fields.contains(Fields::VALUE)
@@ -174,7 +178,11 @@ pub(super) fn show(record: RecordParts<'_>, fields: Fields, index: usize) -> Res
     {
         shown.value = serde_json::from_slice(value).ok();
         if shown.value.is_none() {
-            shown.add_unreadable("value", fields, JsonFormError::Record { place: index, part: "value", wanted: "JSON" })?;
+            shown.add_unreadable(
+                "value",
+                fields,
+                JsonFormError::Record { place: index, part: "value", wanted: "JSON" },
+            )?;
         }
     }
     if fields.contains(Fields::HEADERS) {

@@ -100,7 +100,7 @@ impl Sequence {
 macro_rules! uuid {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(transparent)]
         pub struct $name(pub Uuid);
 
@@ -118,10 +118,12 @@ uuid! {
 }
 uuid! {
     /// The identity of the cluster, generated when its first node starts.
+    #[derive(Default)]
     ClusterId
 }
 uuid! {
     /// The identity of a data directory, generated before it founds or joins a cluster.
+    #[derive(Default)]
     DirectoryId
 }
 uuid! {
@@ -130,6 +132,7 @@ uuid! {
 }
 uuid! {
     /// The identity of a cluster's objects in an object store, so that unrelated clusters can share a URL.
+    #[derive(Default)]
     StoreId
 }
 uuid! {

@@ -589,7 +589,8 @@ mod tests {
         for length in [1, 7, 12, 13, 14, 15, 16, 17, 33, 150] {
             let digits = "1".repeat(length);
             for text in [format!(r#"["{digits}"]"#), format!("[{digits}]"), digits] {
-                for (position, byte) in (0..text.len()).flat_map(|position| (0..0x80).map(move |byte| (position, byte))) {
+                for (position, byte) in (0..text.len()).flat_map(|position| (0..0x80).map(move |byte| (position, byte)))
+                {
                     let mut bytes = text.clone().into_bytes();
                     bytes[position] = byte;
                     let is_valid = serde_json::from_slice::<IgnoredAny>(&bytes).is_ok();
