@@ -3,22 +3,20 @@
 //!
 //! Not here: what these calls do (`queues`).
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+mod outline_errors;
+mod own_workers;
 
 use levada_coordinator::{
     LockRefusal, MissingRecords, QueueDelivery, QueueRefusal, QueueView, RangeAcknowledgements, ReceiptAcknowledgement,
 };
 use levada_engine_errors::QueryError;
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, LockId, PartitionIndex, QueueReceipt};
-use parking_lot::Mutex;
+use levada_model::{LockId, PartitionIndex, QueueReceipt};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
-/// How long an outline error is shown. While workers ask, the read is repeated sooner.
-const SHOWN_FOR: Duration = Duration::from_mins(1);
+pub(crate) use outline_errors::OutlineErrors;
+pub use own_workers::OwnWorker;
+pub(crate) use own_workers::OwnWorkers;
 
 /// The result by the rules of queues.
 pub(crate) type QueueResult<T> = Result<T, QueueRefusal>;
@@ -62,58 +60,4 @@ pub struct ReceiveReply {
     pub(crate) delivery: QueueDelivery,
     /// A partition that may have records but cannot be read. It is set only if no records were delivered.
     pub(crate) failure: Option<(PartitionIndex, QueryError)>,
-}
-
-/// The last failed read of an outline, for each queue that this node coordinates. Kafka's responses have no field for
-/// it, and a request that still waits has no response.
-#[derive(Default)]
-pub(crate) struct OutlineErrors(Mutex<BTreeMap<GroupName, (TopicPartition, String, Instant)>>);
-
-impl OutlineErrors {
-    pub(crate) fn add(&self, queue: &GroupName, at: TopicPartition, error: &QueryError) {
-        let mut errors = self.0.lock();
-        if errors.insert(queue.clone(), (at, error.to_string(), Instant::now())).is_none() {
-            tracing::warn!(%queue, topic_id = %at.topic, partition = %at.partition, %error, "a queue cannot read a partition");
-            errors.retain(|_, (.., time)| time.elapsed() < SHOWN_FOR);
-        }
-    }
-
-    /// The partition was read.
-    pub(crate) fn remove(&self, queue: &GroupName, at: TopicPartition) {
-        let mut errors = self.0.lock();
-        if errors.get(queue).is_some_and(|(failed, ..)| *failed == at) {
-            errors.remove(queue);
-        }
-    }
-
-    pub(crate) fn get(&self, queue: &GroupName) -> Option<(TopicPartition, String)> {
-        let (at, error, time) = self.0.lock().get(queue)?.clone();
-        (time.elapsed() < SHOWN_FOR).then_some((at, error))
-    }
-}
-
-/// The worker of a queue inside the broker, such as the sender of a webhook. It runs at the coordinator of its queue,
-/// and only the worker knows why it asks for no records. Its methods must not block.
-pub trait OwnWorker: Send + Sync {
-    /// Why the worker takes no records now, and until when, for the field `waiting` of its queue.
-    fn waiting(&self) -> Option<String>;
-
-    /// A user has resumed its queue, which ends its waits.
-    fn resume(&self);
-}
-
-/// The broker's own workers that run on this node.
-#[derive(Default)]
-pub(crate) struct OwnWorkers(Mutex<BTreeMap<GroupName, Weak<dyn OwnWorker>>>);
-
-impl OwnWorkers {
-    pub(crate) fn add(&self, queue: &GroupName, worker: Weak<dyn OwnWorker>) {
-        let mut workers = self.0.lock();
-        workers.retain(|_, worker| worker.strong_count() > 0);
-        workers.insert(queue.clone(), worker);
-    }
-
-    pub(crate) fn get(&self, queue: &GroupName) -> Option<Arc<dyn OwnWorker>> {
-        self.0.lock().get(queue)?.upgrade()
-    }
 }
