@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Applied, HealthChange, Image, Refusal, StoreHealth};
 
 /// The object store in the metadata.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoreImage {
     /// The folder of all objects.
@@ -96,7 +96,15 @@ pub enum StoreChange {
 impl StoreImage {
     /// A store without own backups.
     pub fn new(id: StoreId, generation: u64) -> Self {
-        Self { id, generation, ..Self::default() }
+        Self {
+            id,
+            generation,
+            backups: Vec::new(),
+            last_backup: None,
+            is_taken_over: false,
+            deletions: Vec::new(),
+            health: StoreHealth::default(),
+        }
     }
 
     /// The number of the newest own backup; 0 without one.

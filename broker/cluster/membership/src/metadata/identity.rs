@@ -12,7 +12,7 @@ use crate::error::NodeFailure;
 pub(crate) type IncarnationId = (Incarnation, RegistrationId);
 
 /// The identity of a data directory.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Identity {
     pub(crate) directory: DirectoryId,
@@ -53,7 +53,16 @@ pub(crate) struct History(Vec<IncarnationId>);
 
 impl Identity {
     pub(super) fn random() -> Self {
-        Self { directory: DirectoryId(random_id()), ..Self::default() }
+        Self {
+            directory: DirectoryId(random_id()),
+            member: None,
+            is_founding: false,
+            history: History::default(),
+            is_old_copy: false,
+            original_address: None,
+            writes: WriteCounts::default(),
+            seen: BTreeMap::new(),
+        }
     }
 
     /// Keeps a failure for all later starts if it shows that this directory is a copy. Returns whether it does.
