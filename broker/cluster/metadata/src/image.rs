@@ -106,8 +106,7 @@ pub struct TopicImage {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_page_writes: bool,
     /// All partitions that ever existed, by number; the active ones come first. Each is shared with earlier images
-    /// until it changes. A topic's row in the metadata file has none, because they have rows of their own.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// until it changes.
     pub partitions: Vec<Arc<PartitionImage>>,
 }
 

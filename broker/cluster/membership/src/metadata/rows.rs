@@ -11,6 +11,7 @@ use levada_model::{ClusterId, ModuleName, NameError, PartitionIndex, Principal, 
 use levada_replication::Nodes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use uuid::Uuid;
 
 use super::identity::Identity;
@@ -71,6 +72,21 @@ pub(crate) struct ClusterRow {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+struct TopicRow {
+    id: TopicId,
+    version: u64,
+    config: std::collections::BTreeMap<String, Value>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    follows_confluent: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_page_writes: bool,
+    /// The partitions, which only format 1 stores in this row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    partitions: Vec<PartitionImage>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct ModuleRow {
     owner: String,
     active_version: u32,
@@ -114,7 +130,7 @@ impl ClusterRow {
             (9, !image.webhooks.is_empty()),
             (10, !image.inlets.is_empty()),
             (11, !image.projects.is_empty()),
-            (NEWEST_CLUSTER_FORMAT, !image.mirrors.is_empty()),
+            (12, !image.mirrors.is_empty()),
         ];
         let format = formats.iter().rfind(|(_, is_needed)| *is_needed).map_or(CLUSTER_FORMAT, |(format, _)| *format);
         let cluster_id = image.cluster_id;
@@ -139,20 +155,24 @@ pub(crate) fn decode_identity(value: &[u8]) -> Result<(Identity, bool), String> 
 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.
 pub(crate) fn encode_topic(topic: &TopicImage) -> Vec<u8> {
-    let format = if topic.has_page_writes {
+    let &TopicImage { id, version, follows_confluent, has_page_writes, .. } = topic;
+    let format = if has_page_writes {
         PAGES_TOPIC_FORMAT
-    } else if topic.follows_confluent {
+    } else if follows_confluent {
         CONFLUENT_TOPIC_FORMAT
     } else {
         TOPIC_FORMAT
     };
-    encode(format, TopicImage { config: topic.config.clone(), partitions: Vec::new(), ..*topic })
+    let config = topic.config.clone();
+    encode(format, TopicRow { id, version, config, follows_confluent, has_page_writes, partitions: Vec::new() })
 }
 
 /// Reads a topic's row. The topic has partitions if the row is one of format 1.
 pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, TopicImage), String> {
-    let topic = decode(PAGES_TOPIC_FORMAT, value)?;
-    Ok((name(key, TopicName::new)?, topic))
+    let TopicRow { id, version, config, follows_confluent, has_page_writes, partitions } =
+        decode(PAGES_TOPIC_FORMAT, value)?;
+    let partitions = partitions.into_iter().map(Arc::new).collect();
+    Ok((name(key, TopicName::new)?, TopicImage { id, version, config, follows_confluent, has_page_writes, partitions }))
 }
 
 /// The key of a partition: its topic's id and its number (32 bits, big-endian), so that the partitions of a topic are
