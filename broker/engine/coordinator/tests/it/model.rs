@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_coordinator::{AssignTask, GroupState, MemberState, Start};
 use levada_extension::{
-    Assignment, Assignor, AssignorError, CooperativeStickyAssignor, TopicPartition, check_assignment,
+    Assignment, Assignor, AssignorError, NativeAssignor, TopicPartition, check_assignment,
 };
 use levada_model::{InstanceId, MemberId, TopicName, limits};
 
@@ -259,7 +259,7 @@ impl Model {
         let (task, outdated, _) = self.task.take().expect("there is one");
         let good = answer.as_ref().ok().filter(|assignment| check_assignment(&task.input, assignment).is_ok());
         let assignment = good.cloned().unwrap_or_else(|| {
-            CooperativeStickyAssignor.assign(&task.input).expect("the built-in assignor never fails")
+            NativeAssignor::CooperativeSticky.assign(&task.input).expect("the built-in assignor never fails")
         });
         let target = self.meant(&task, assignment);
         if target != self.target {
