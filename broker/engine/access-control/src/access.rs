@@ -1,6 +1,7 @@
 //! The node's view of who may do what: whether a login is needed, the checks, and the wait for their change.
 
 mod login;
+mod logins;
 mod meter;
 mod owner_groups;
 mod recent;
@@ -20,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 pub use login::Presented;
+pub use logins::Logins;
 pub use meter::{CountedConnection, Meter};
 pub use recent::RecentLogin;
 pub use tally::{Tally, TallyKind};

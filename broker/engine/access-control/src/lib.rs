@@ -7,7 +7,7 @@ mod access;
 mod permits;
 
 pub use access::{
-    Access, AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, Presented, RecentLogin, Tally, TallyKind,
-    new_operator_token, new_token, random,
+    Access, AccessCheck, AccessOptions, CountedConnection, LoginMode, Logins, Meter, Presented, RecentLogin, Tally,
+    TallyKind, new_operator_token, new_token, random,
 };
 pub use permits::{NoPermit, Permit, PermitPool, PermitPoolsByKey};

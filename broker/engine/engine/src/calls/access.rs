@@ -54,7 +54,7 @@ impl Engine {
     /// When the principal may not describe the cluster.
     pub fn describe_access(&self, who: &Principal) -> Result<Arc<AccessImage>, Denied> {
         self.authorize(who, Operation::Describe, Resource::Cluster)?;
-        Ok(self.access().image())
+        Ok(self.access_control().image())
     }
 
     /// What the caller may do.
@@ -63,7 +63,7 @@ impl Engine {
     /// When it has no valid login and needs one, or has only a ticket.
     pub fn describe_own_access(&self, who: &Principal) -> Result<OwnAccess, Denied> {
         self.check_own_login(who, Operation::Describe)?;
-        let image = self.access().image();
+        let image = self.access_control().image();
         let mut groups = image.subject(who.as_str()).map(|row| row.groups.clone()).unwrap_or_default();
         who.read_login(|login| groups.extend(login.groups.iter().filter_map(|group| Subject::new(group).ok())));
         Ok(OwnAccess {
@@ -72,7 +72,7 @@ impl Engine {
             quotas: image.quotas_of(who),
             expires: who.read_login(|login| image.expiry(login)),
             may_manage: self.may_manage(who),
-            owner_groups_expiry: self.access().owner_groups_expiry(who),
+            owner_groups_expiry: self.access_control().owner_groups_expiry(who),
         })
     }
 
@@ -105,16 +105,16 @@ impl Engine {
 
     pub(super) fn reject_anonymous(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
         if who.is_anonymous() {
-            return Err(self.access().reject(Denied::new(who, operation, Resource::Cluster, DenialCause::NoLogin)));
+            return Err(self.access_control().reject(Denied::new(who, operation, Resource::Cluster, DenialCause::NoLogin)));
         }
         Ok(())
     }
 
     /// Checks an operation that a principal may do on itself, and that a ticket may not.
     pub(super) fn check_own_login(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
-        self.access().check_login(who)?;
+        self.access_control().check_login(who)?;
         if who.read_login(|login| login.ticket_topics.is_some()) {
-            return Err(self.access().reject(Denied::new(who, operation, Resource::Cluster, DenialCause::Ticket)));
+            return Err(self.access_control().reject(Denied::new(who, operation, Resource::Cluster, DenialCause::Ticket)));
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl Engine {
         changes: Vec<AccessChange>,
     ) -> Result<Arc<AccessImage>, AccessError> {
         self.check_access_level().await?;
-        let image = self.access().image();
+        let image = self.access_control().image();
         if !image.has_principals() && changes.iter().any(AccessChange::stores_subject) {
             // Securing the cluster cannot be undone, so a change that would be refused must not do it.
             image.with_changes(&changes)?;

@@ -84,7 +84,7 @@ impl Engine {
         grace_ms: u64,
     ) -> Result<(TokenInfo, Secret), AccessError> {
         let TokenInfo { principal, description, .. } = self.find_token(who, id).await?;
-        let image = self.access().image();
+        let image = self.access_control().image();
         let lifetime_ms = image.credentials.get(&id).ok_or(AccessRefusal::NoCredential(id))?.lifetime_ms();
         let end = AccessChange::ExpireCredential(id, self.end_after(grace_ms));
         self.store_token(who, principal, lifetime_ms, description, Some(end)).await
@@ -97,7 +97,7 @@ impl Engine {
     /// When the caller may not, or there is no such token.
     #[boxed]
     pub async fn revoke_token(&self, who: &Principal, id: CredentialId) -> Result<(), AccessError> {
-        let image = self.access().image();
+        let image = self.access_control().image();
         if let Some(session) = image.credentials.get(&id).filter(|credential| credential.is_session()) {
             // The token of a company login is stored as a session.
             self.authorize_tokens_of(who, Some(session.principal.as_str()).filter(|name| Subject::is_of_jwt(name)))?;
@@ -119,7 +119,7 @@ impl Engine {
         limit: usize,
     ) -> Result<Vec<TokenInfo>, Denied> {
         self.check_own_login(who, Operation::Describe)?;
-        let image = self.access().image();
+        let image = self.access_control().image();
         let sees_all = self.may_manage(who);
         let found = image.credentials.range(after.unwrap_or(CredentialId(0))..).filter(|(id, credential)| {
             Some(**id) != after
@@ -136,7 +136,7 @@ impl Engine {
     #[boxed]
     pub async fn create_session(&self, who: &Principal) -> Result<Issued, AccessError> {
         self.check_logged_in(who)?;
-        let access = self.access();
+        let access = self.access_control();
         let login = who.read_login(Login::clone);
         let session = new_token(SecretKind::Session);
         let expires = self.end_within_login(&login, SESSION_LIFETIME_MS);
@@ -156,7 +156,7 @@ impl Engine {
     #[boxed]
     pub async fn end_session(&self, who: &Principal) -> Result<(), AccessError> {
         self.check_own_login(who, Operation::Delete)?;
-        let image = self.access().image();
+        let image = self.access_control().image();
         let id = who.read_login(|login| login.credential);
         match id.filter(|id| image.credentials.get(id).is_some_and(|credential| credential.is_session())) {
             Some(id) => self.propose_access(who, vec![AccessChange::RevokeCredential(id)]).await.map(drop),
@@ -170,7 +170,7 @@ impl Engine {
     /// When the caller has no valid login.
     pub fn create_login_code(&self, who: &Principal) -> Result<Issued, Denied> {
         self.check_logged_in(who)?;
-        let (secret, expires) = self.access().create_login_code(who);
+        let (secret, expires) = self.access_control().create_login_code(who);
         Ok(Issued { secret, expires })
     }
 
@@ -188,7 +188,7 @@ impl Engine {
     async fn find_token(&self, who: &Principal, id: CredentialId) -> Result<TokenInfo, AccessError> {
         self.check_logged_in(who)?;
         self.parts.context.metadata.catch_up().await?;
-        let image = self.access().image();
+        let image = self.access_control().image();
         let found = image.credentials.get(&id).and_then(|credential| token_info(id, credential));
         self.authorize_tokens_of(who, found.as_ref().map(|token| token.principal.as_str()))?;
         Ok(found.ok_or(AccessRefusal::NoCredential(id))?)
@@ -203,7 +203,7 @@ impl Engine {
     ) -> Result<(TokenInfo, Secret), AccessError> {
         let login = who.read_login(Login::clone);
         let token = new_token(SecretKind::Token);
-        let created_at = self.access().now();
+        let created_at = self.access_control().now();
         let expires = Some(self.end_within_login(&login, lifetime_ms.unwrap_or(u64::MAX).min(SESSION_LIFETIME_MS)));
         let verifier = token.session_verifier(self.token_of(&login).or(login.credential), login.groups);
         let credential = Credential { principal: who.to_string(), created_at, expires, verifier };
@@ -224,7 +224,7 @@ impl Engine {
         let lifetime_ms = lifetime_ms.into_iter().chain(self.lifetime_ms_max(who)).min();
         let token = new_token(SecretKind::Token);
         let (token, verifier) = run_blocking(move || (token.clone(), token.verifier(description))).await;
-        let created_at = self.access().now();
+        let created_at = self.access_control().now();
         let credential =
             Credential { principal, created_at, expires: lifetime_ms.map(|ms| self.end_after(ms)), verifier };
         let info = token_info(token.id, &credential).expect("it is a token");
@@ -238,8 +238,8 @@ impl Engine {
     /// The expired token that makes room for a new one, if the principal has as many as it may. Each rotation leaves
     /// one behind.
     fn spare_token(&self, principal: &str, except: Option<CredentialId>) -> Option<CredentialId> {
-        let image = self.access().image();
-        let now = self.access().now();
+        let image = self.access_control().image();
+        let now = self.access_control().now();
         let own = image.credentials.iter().filter(|(_, own)| own.is_token() && own.principal == principal);
         let own: Vec<_> = own.map(|(id, own)| (own.expires, *id)).collect();
         let expired = own.iter().filter(|(end, id)| end.is_some_and(|end| end <= now) && Some(*id) != except);
@@ -248,7 +248,7 @@ impl Engine {
 
     /// A principal can renew its token, but not make one that lives longer than the operator has allowed.
     fn lifetime_ms_max(&self, who: &Principal) -> Option<u64> {
-        let image = self.access().image();
+        let image = self.access_control().image();
         let id = self.token_of(&who.read_login(Login::clone))?;
         let credential = image.credentials.get(&id)?;
         if self.may_manage(who) { None } else { credential.lifetime_ms() }
@@ -256,19 +256,19 @@ impl Engine {
 
     /// The token of a login, or that with which its session was made.
     fn token_of(&self, login: &Login) -> Option<CredentialId> {
-        match self.access().image().credentials.get(&login.credential?).map(|own| &own.verifier) {
+        match self.access_control().image().credentials.get(&login.credential?).map(|own| &own.verifier) {
             Some(Verifier::Session { parent, .. }) => *parent,
             _ => login.credential,
         }
     }
 
     fn end_after(&self, ms: u64) -> Timestamp {
-        self.access().after(ms).min(Timestamp(JSON_INTEGER_MAX.cast_signed()))
+        self.access_control().after(ms).min(Timestamp(JSON_INTEGER_MAX.cast_signed()))
     }
 
     pub(super) fn end_within_login(&self, login: &Login, lifetime_ms: u64) -> Timestamp {
         let end = self.end_after(lifetime_ms);
-        self.access().image().expiry(login).map_or(end, |own| own.min(end))
+        self.access_control().image().expiry(login).map_or(end, |own| own.min(end))
     }
 }
 

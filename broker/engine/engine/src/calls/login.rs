@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use levada_access::{Credential, LoginError, Secret, SecretKind};
-use levada_access_control::{Access, AccessCheck, Meter, Presented};
+use levada_access_control::{Access, AccessCheck, Logins, Meter, Presented};
 use levada_model::{Denied, Feature, Operation, Principal, RequestSource, Resource};
 use levada_node_context::ANSWER_WAIT_MAX;
 use levada_peers::PeerCall;
@@ -23,14 +23,14 @@ impl PeerCall for TakeLoginCode {
 }
 
 impl Engine {
-    /// The logins, permissions and quotas of this node.
-    pub fn access(&self) -> &Access {
-        &self.parts.context.access
+    /// The steps of a login at this node.
+    pub fn access(&self) -> Logins<'_> {
+        Logins::new(self.access_control())
     }
 
     /// Whether clients have to log in. It changes when the first principal is stored, and when the last one is deleted.
     pub fn needs_login(&self) -> bool {
-        self.access().needs_login()
+        self.access_control().needs_login()
     }
 
     /// Fetches what this node lacks to check a credential: the new key of a JWT, or the login code of another node.
@@ -38,7 +38,7 @@ impl Engine {
     pub async fn prepare_login(&self, presented: Presented<'_>) {
         match presented {
             Presented::Bearer(text) => {
-                if let Some(fetch) = self.access().fetch_key_of(text) {
+                if let Some(fetch) = self.access_control().fetch_key_of(text) {
                     fetch.await;
                 }
             }
@@ -52,7 +52,7 @@ impl Engine {
     /// # Errors
     /// When the credential is not valid now.
     pub fn authenticate(&self, presented: Presented<'_>, source: RequestSource) -> Result<Principal, LoginError> {
-        self.access().authenticate(presented, source)
+        self.access_control().authenticate(presented, source)
     }
 
     /// Checks that the client has a valid login, if it needs one.
@@ -60,7 +60,7 @@ impl Engine {
     /// # Errors
     /// When not.
     pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
-        self.access().check_login(who)
+        self.access_control().check_login(who)
     }
 
     /// Checks an operation for which the engine has no call, such as reading the metrics.
@@ -79,12 +79,17 @@ impl Engine {
     /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who`
     /// expires.
     pub fn until_denied<'a>(&'a self, who: &'a Principal, check: AccessCheck<'a>) -> BoxFuture<'a, Denied> {
-        Box::pin(self.access().until_denied(who, check))
+        Box::pin(self.access_control().until_denied(who, check))
     }
 
     /// The quotas of a principal at this node.
     pub fn meter(&self, who: &Principal) -> Meter {
-        self.access().meter(who)
+        self.access_control().meter(who)
+    }
+
+    /// An interface does not get all of this: it reaches principals and credentials only through checked calls.
+    pub(super) fn access_control(&self) -> &Access {
+        &self.parts.context.access
     }
 
     async fn fetch_login_code(&self, text: &str) {

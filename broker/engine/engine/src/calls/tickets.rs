@@ -112,7 +112,7 @@ impl Engine {
         let headers: Vec<_> = headers.collect();
         if !has_only_values(request, key.as_ref(), &headers) {
             let denied = Denied::new(who, Operation::Write, Resource::Topic(topic), DenialCause::TicketWrite);
-            return Err(self.access().reject(denied));
+            return Err(self.access_control().reject(denied));
         }
         for ProduceRecord { record, .. } in &mut request.records {
             record.key.clone_from(&key);

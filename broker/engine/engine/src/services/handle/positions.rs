@@ -14,7 +14,7 @@ use crate::topics::{KnownReader, known_readers};
 
 /// See [`with_reset_epoch`](crate::with_reset_epoch) for the reset epoch of positions.
 impl EngineHandle {
-    /// The coordinators of groups, to commit and delete positions, and for their lags.
+    /// The coordinators of groups, to commit and delete positions, and for their lags. They check no permission.
     pub fn groups(&self) -> &Groups {
         &self.groups
     }
