@@ -44,8 +44,8 @@ impl Cycle {
     /// The cycle in words, without the names and the topics of the other processors for which `is_visible` is false.
     pub fn describe(&self, is_visible: impl Fn(&ProcessorName) -> bool) -> String {
         let mut steps = Vec::new();
-        for (place, Hop { processor, from, to }) in self.hops.iter().enumerate() {
-            if place == 0 || is_visible(processor) {
+        for (index, Hop { processor, from, to }) in self.hops.iter().enumerate() {
+            if index == 0 || is_visible(processor) {
                 steps.push(format!("from {from} to {to} by processor {processor}"));
             } else {
                 steps.push("then through processors that you may not see".to_owned());

@@ -87,9 +87,9 @@ impl TopicsStart {
                 Some(at) => TopicStart::Positions(left.swap_remove(at)),
                 None => TopicStart::From(StartPosition::Earliest),
             },
-            Self::Places(places) => {
+            Self::Places(offsets) => {
                 let state = topic.state_full();
-                let named = places.iter().filter(|(name, ..)| name == topic.name());
+                let named = offsets.iter().filter(|(name, ..)| name == topic.name());
                 let next: Vec<_> = named.map(|(_, partition, offset)| (*partition, *offset)).collect();
                 if let Some((partition, _)) = next.iter().find(|(partition, _)| state.partition(*partition).is_none()) {
                     return Err(FetchError::NoPartition { topic: topic.name().clone(), partition: *partition });
@@ -183,8 +183,8 @@ impl TopicsReader {
         for topic in topics {
             let partition_count = topic.state().partitions.len();
             context.catalog.passes.yield_before_pass(partition_count).await;
-            if let TopicsStart::Places(places) = &start
-                && let Some(last) = places.iter().filter(|named| named.0 == *topic.name()).map(|named| named.1).max()
+            if let TopicsStart::Places(offsets) = &start
+                && let Some(last) = offsets.iter().filter(|named| named.0 == *topic.name()).map(|named| named.1).max()
             {
                 context.learn_partition(&topic, last).await?;
             }

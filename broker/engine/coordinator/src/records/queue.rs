@@ -322,8 +322,8 @@ mod tests {
             redrives: 0,
         };
         let [first, end, holder, duration, key] = [3_u64, 4, 7, 8, 9].map(u64::to_be_bytes);
-        let place = [&[1][..], &1_u128.to_be_bytes(), &[0, 0, 0, 2], &first, &end].concat();
-        assert_eq!(run.encode(), [&place[..], &[0, 0, 0, 5, 0, 6, 3], &holder, &[2], &duration, &key].concat());
+        let location = [&[1][..], &1_u128.to_be_bytes(), &[0, 0, 0, 2], &first, &end].concat();
+        assert_eq!(run.encode(), [&location[..], &[0, 0, 0, 5, 0, 6, 3], &holder, &[2], &duration, &key].concat());
         assert_eq!(RunRecord::decode(&run.encode()), Ok(run));
     }
 

@@ -6,9 +6,7 @@ mod offsets;
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_coordinator::{AssignTask, GroupState, MemberState, Start};
-use levada_extension::{
-    Assignment, Assignor, AssignorError, NativeAssignor, TopicPartition, check_assignment,
-};
+use levada_extension::{Assignment, Assignor, AssignorError, NativeAssignor, TopicPartition, check_assignment};
 use levada_model::{InstanceId, MemberId, TopicName, limits};
 
 use self::offsets::Pending;

@@ -105,7 +105,12 @@ impl Engine {
 
     pub(super) fn reject_anonymous(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
         if who.is_anonymous() {
-            return Err(self.access_control().reject(Denied::new(who, operation, Resource::Cluster, DenialCause::NoLogin)));
+            return Err(self.access_control().reject(Denied::new(
+                who,
+                operation,
+                Resource::Cluster,
+                DenialCause::NoLogin,
+            )));
         }
         Ok(())
     }
@@ -114,7 +119,12 @@ impl Engine {
     pub(super) fn check_own_login(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
         self.access_control().check_login(who)?;
         if who.read_login(|login| login.ticket_topics.is_some()) {
-            return Err(self.access_control().reject(Denied::new(who, operation, Resource::Cluster, DenialCause::Ticket)));
+            return Err(self.access_control().reject(Denied::new(
+                who,
+                operation,
+                Resource::Cluster,
+                DenialCause::Ticket,
+            )));
         }
         Ok(())
     }

@@ -77,12 +77,12 @@ pub(super) fn followers(image: &Image, votes: &[AssignorVote], name: &ModuleName
     }
     for (queue, webhook) in &image.webhooks {
         for (_, config) in webhook.modules().filter(|(module, _)| follows(module, name)) {
-followers.insert(Follower::new(ModuleUse::Webhook(queue.clone()), config, ModuleWorld::Transform));
-}
+            followers.insert(Follower::new(ModuleUse::Webhook(queue.clone()), config, ModuleWorld::Transform));
+        }
     }
     for vote in votes.iter().filter(|vote| follows(&vote.module, name)) {
-followers.insert(Follower::new(ModuleUse::Assignor(vote.group.clone()), &vote.config, ModuleWorld::Assignor));
-}
+        followers.insert(Follower::new(ModuleUse::Assignor(vote.group.clone()), &vote.config, ModuleWorld::Assignor));
+    }
     followers
 }
 

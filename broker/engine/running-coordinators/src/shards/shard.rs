@@ -6,8 +6,8 @@
 //! it is. In this case, and when a step panics, the machine is dropped and loaded again. A result is returned when
 //! everything is durable that the machine knew when it created the result.
 //!
-//! Records that only follow from durable ones may be [deferred](Storing::Later): they are
-//! stored with the next entry, or after a while, and no request waits for them.
+//! Records that only follow from durable ones may be [deferred](Storing::Later): they are stored with the next entry,
+//! or after a while, and no request waits for them.
 //!
 //! The file is long because it has all code that takes the shard's lock.
 

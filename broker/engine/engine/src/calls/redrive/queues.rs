@@ -73,11 +73,11 @@ impl Run<'_> {
         letter: &Letter,
         source: &TopicName,
     ) -> Result<Option<(TopicPartition, RecordRef)>, RedriveError> {
-        let Some(place) = letter.original_place() else { return Ok(None) };
+        let Some(location) = letter.original_place() else { return Ok(None) };
         let topic = self.engine.describe_topic(self.who, source)?.id;
-        let Original::Found(found) = self.read_original(source, place).await? else { return Ok(None) };
+        let Original::Found(found) = self.read_original(source, location).await? else { return Ok(None) };
         let is_same = letter.headers.original_timestamp == Some(found.timestamp.0)
             && (&found.record.key, &found.record.value) == (&letter.record.key, &letter.record.value);
-        Ok(is_same.then_some((TopicPartition { topic, partition: place.0 }, found)))
+        Ok(is_same.then_some((TopicPartition { topic, partition: location.0 }, found)))
     }
 }

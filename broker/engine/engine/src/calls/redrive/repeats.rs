@@ -102,7 +102,7 @@ impl Run<'_> {
             return Ok(None);
         }
         let original = match letter.original_place() {
-            Some(place) => self.read_original(to, place).await.ok(),
+            Some(location) => self.read_original(to, location).await.ok(),
             None => None,
         };
         let is_new_topic = match &original {
@@ -261,8 +261,8 @@ fn has_rejected(image: &Image, reader: &KnownReader, letter: &Letter) -> bool {
 
 /// Whether a rebuild has replaced the first copy, and so has computed it again at another offset.
 fn was_rebuilt_since(image: &Image, source: &TopicName, letter: &Letter) -> bool {
-    let place = image.topics.get(source).zip(letter.original_place());
-    place.is_some_and(|(topic, (partition, offset))| offset < image.first_offset(topic.id, partition))
+    let original = image.topics.get(source).zip(letter.original_place());
+    original.is_some_and(|(topic, (partition, offset))| offset < image.first_offset(topic.id, partition))
 }
 
 /// Whether the reader is known to have begun after the first copy. Only processors store where they have begun.
