@@ -94,22 +94,29 @@ struct TaskLimits {
 }
 
 impl Task {
-    /// All tasks, each with the first byte of the process's input.
-    const CODES: [(Self, u8); 6] = [
-        (Self::Encode { wasi: false }, b'E'),
-        (Self::Encode { wasi: true }, b'P'),
-        (Self::Compile(Meter::Time), b'T'),
-        (Self::Compile(Meter::Instructions), b'I'),
-        (Self::Schema, b'S'),
-        (Self::Config, b'C'),
+    const ALL: [Self; 6] = [
+        Self::Encode { wasi: false },
+        Self::Encode { wasi: true },
+        Self::Compile(Meter::Time),
+        Self::Compile(Meter::Instructions),
+        Self::Schema,
+        Self::Config,
     ];
 
+    /// The first byte of the process's input.
     fn code(self) -> u8 {
-        Self::CODES.into_iter().find(|(task, _)| *task == self).expect("each task has a code").1
+        match self {
+            Self::Encode { wasi: false } => b'E',
+            Self::Encode { wasi: true } => b'P',
+            Self::Compile(Meter::Time) => b'T',
+            Self::Compile(Meter::Instructions) => b'I',
+            Self::Schema => b'S',
+            Self::Config => b'C',
+        }
     }
 
     fn from_code(code: u8) -> Option<Self> {
-        Self::CODES.into_iter().find(|(_, own)| *own == code).map(|(task, _)| task)
+        Self::ALL.into_iter().find(|task| task.code() == code)
     }
 
     fn limits(self) -> TaskLimits {

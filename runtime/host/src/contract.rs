@@ -38,6 +38,7 @@ type Text = &'static str;
 type Assigned = Vec<Vec<AssignedPartition>>;
 /// A function with one result, like all functions of the contract.
 type Func<P, R> = TypedFunc<P, (R,)>;
+type TransformJson = Func<(Text, i64, u64), GuestResult<Verdicts<String>>>;
 
 /// Returns the index and the reason of each record on which the last call has thrown.
 pub(crate) type TakeExceptions = Func<(), Vec<(u32, String)>>;
@@ -49,7 +50,7 @@ pub(crate) struct Exports {
     pub(crate) partition: Option<Func<(Layout, u32), Vec<u32>>>,
     pub(crate) assign: Option<Func<(&'static AssignInput,), GuestResult<Assigned>>>,
     pub(crate) transform: Option<Func<(Layout,), GuestResult<Verdicts<Flat>>>>,
-    pub(crate) transform_json: Option<Func<(Text, i64, u64), GuestResult<Verdicts<String>>>>,
+    pub(crate) transform_json: Option<TransformJson>,
     pub(crate) aggregator: Option<AggregatorExports>,
     pub(crate) stateful: Option<StatefulExports>,
     /// This export is set only for an interpreter that [continues after exceptions](continue_after_exceptions).

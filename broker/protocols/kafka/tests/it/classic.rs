@@ -10,7 +10,7 @@ use levada_kafka::messages::{
 use levada_kafka::{ErrorCode, TestClient};
 
 use crate::consumers::group;
-use crate::harness::{Broker, me, name};
+use crate::harness::{Broker, me};
 use crate::offsets;
 
 pub(crate) const GROUP: &str = "billing/eu west ü";

@@ -150,8 +150,7 @@ impl Member {
     /// Serves until the end. Returns the last frames, if the session can still send them.
     pub(super) async fn serve(mut self, channels: &mut Channels) -> Option<Vec<Outgoing>> {
         let end = self.run(channels).await;
-        // A member with an instance id leaves only if the client unsubscribes.
-        if matches!(end, End::Unsubscribed) || !self.calls.is_static {
+        if end.leaves(self.calls.is_static) {
             self.calls.leave().await;
         }
         match end {
@@ -387,6 +386,13 @@ enum End {
     Unsubscribed,
     /// An error that does not pass.
     Failed(Box<Problem>),
+}
+
+impl End {
+    /// Returns whether the member leaves its group. One with an instance id does so only if the client unsubscribes.
+    fn leaves(&self, is_static: bool) -> bool {
+        matches!(self, Self::Unsubscribed) || !is_static
+    }
 }
 
 /// Whether the next try may succeed.
