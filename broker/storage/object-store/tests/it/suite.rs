@@ -1,8 +1,7 @@
 //! What every kind of store must do.
 //!
 //! With `LEVADA_S3_ENDPOINT=http://127.0.0.1:PORT`, the suite also runs on that server. It needs the bucket `levada`
-//! there, and the keys of [`options_for`]. Without such a server, only the error
-//! for a missing bucket is checked, on a mock.
+//! there, and the keys of [`options_for`]. Without such a server, a mock checks the error for a missing bucket.
 
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
