@@ -121,10 +121,10 @@ impl Description {
     pub fn matches(&self, relation: &Relation) -> bool {
         self.id == relation.id
             && self.columns.len() >= relation.columns.len()
-            && self.columns.iter().zip(&relation.columns).enumerate().all(|(place, (own, sent))| {
+            && self.columns.iter().zip(&relation.columns).enumerate().all(|(index, (own, sent))| {
                 own.name == sent.name
                     && own.has_text_of(sent.type_id, sent.type_modifier)
-                    && (relation.has_full_identity || sent.is_key == self.key.contains(&place))
+                    && (relation.has_full_identity || sent.is_key == self.key.contains(&index))
             })
     }
 }

@@ -64,7 +64,7 @@ pub enum TransactionError {
     Produce {
         topic: TopicName,
         /// The index in the request of the topic's first record.
-        place: usize,
+        index: usize,
         error: Box<ProduceError>,
     },
     /// A partition did not store its part of a transaction of one request; it was aborted.

@@ -156,8 +156,8 @@ pub(crate) fn uuid_text(text: &str) -> Result<String, Failure> {
     if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(Failure::Invalid("expected a uuid of 32 hexadecimal digits"));
     }
-    for place in [20, 16, 12, 8] {
-        digits.insert(place, '-');
+    for position in [20, 16, 12, 8] {
+        digits.insert(position, '-');
     }
     Ok(digits)
 }

@@ -72,7 +72,7 @@ impl Parser<'_> {
         Ok(Expr::new(kind, self.since(start)))
     }
 
-    fn next_operator(&self) -> Option<Operator> {
+    pub(super) fn next_operator(&self) -> Option<Operator> {
         let token = self.peek();
         OPERATORS.iter().find(|(symbol, _)| token.is(symbol)).map(|found| found.1)
     }
@@ -95,20 +95,6 @@ impl Parser<'_> {
                 .any(|word| token.is(word))
                 .then_some(Precedence::Comparison),
         }
-    }
-
-    /// Returns whether PostgreSQL would apply the next operator only to the right side of this comparison.
-    fn binds_tighter_in_postgres(&self, comparison: &Expr) -> bool {
-        let ExprKind::Binary { operator, .. } = comparison.kind else { return false };
-        let is_predicate = ["NOT", "BETWEEN", "IN", "LIKE", "ILIKE"].iter().any(|word| self.is_at(word));
-        let is_test = matches!(operator, Operator::IsDistinctFrom | Operator::IsNotDistinctFrom);
-        operator.precedence() == Precedence::Comparison && (is_predicate || (is_test && self.next_operator().is_some()))
-    }
-
-    /// Returns whether the last operation is `a || b -> 'c'`, which PostgreSQL reads as `(a || b) -> 'c'`.
-    fn concatenates_json_part(&self, operation: &ExprKind) -> bool {
-        let arrow = if self.behind(2).is("-") { self.behind(3) } else { self.behind(2) };
-        matches!(operation, ExprKind::Binary { operator: Operator::Concat, .. }) && (arrow.is("->") || arrow.is("->>"))
     }
 
     /// Whether a value begins `count` tokens ahead. Otherwise the word before it is an alias.

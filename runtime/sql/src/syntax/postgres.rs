@@ -44,6 +44,20 @@ impl<'a> NamedType<'a> {
 }
 
 impl Parser<'_> {
+    /// Returns whether PostgreSQL would apply the next operator only to the right side of this comparison.
+    pub(super) fn binds_tighter_in_postgres(&self, comparison: &Expr) -> bool {
+        let ExprKind::Binary { operator, .. } = comparison.kind else { return false };
+        let is_predicate = ["NOT", "BETWEEN", "IN", "LIKE", "ILIKE"].iter().any(|word| self.is_at(word));
+        let is_test = matches!(operator, Operator::IsDistinctFrom | Operator::IsNotDistinctFrom);
+        operator.precedence() == Precedence::Comparison && (is_predicate || (is_test && self.next_operator().is_some()))
+    }
+
+    /// Returns whether the last operation is `a || b -> 'c'`, which PostgreSQL reads as `(a || b) -> 'c'`.
+    pub(super) fn concatenates_json_part(&self, operation: &ExprKind) -> bool {
+        let arrow = if self.behind(2).is("-") { self.behind(3) } else { self.behind(2) };
+        matches!(operation, ExprKind::Binary { operator: Operator::Concat, .. }) && (arrow.is("->") || arrow.is("->>"))
+    }
+
     /// One of the [`POSTGRES_OPERATORS`], and its right operand.
     pub(super) fn postgres_operation(&mut self, left: Expr) -> Result<ExprKind, SqlError> {
         if HASH_OPERATORS.contains(&self.peek().text) {

@@ -391,6 +391,6 @@ fn produce_error(topic: &TopicName, indexes: &[usize], error: ProduceError) -> T
         }
         error => error,
     };
-    let place = indexes.first().copied().unwrap_or_default();
-    TransactionError::Produce { topic: topic.clone(), place, error: Box::new(error) }
+    let index = indexes.first().copied().unwrap_or_default();
+    TransactionError::Produce { topic: topic.clone(), index, error: Box::new(error) }
 }

@@ -23,7 +23,7 @@ pub(crate) fn problem(error: TransactionError) -> Problem {
 /// An error of a request that may have offsets.
 pub(crate) fn problem_with_offsets(error: TransactionError, offsets: Option<&RequestOffsets<'_>>) -> Problem {
     match error {
-        TransactionError::Produce { topic, place, error } => {
+        TransactionError::Produce { topic, index, error } => {
             let is_about_topic = matches!(
                 *error,
                 ProduceError::NotFound(_)
@@ -34,7 +34,7 @@ pub(crate) fn problem_with_offsets(error: TransactionError, offsets: Option<&Req
             let problem = produce::problem(*error, produce::in_records);
             let reason = problem.detail.clone();
             let problem = Problem { detail: format!("topic {topic}: {reason}"), ..problem };
-            if is_about_topic { problem.at(format!("/records/{place}/topic"), reason) } else { problem }
+            if is_about_topic { problem.at(format!("/records/{index}/topic"), reason) } else { problem }
         }
         TransactionError::Group(error) => group(error, offsets),
         TransactionError::Queue(error) => queues::problem(error),
@@ -131,14 +131,14 @@ mod tests {
     fn a_topic_that_does_not_exist_is_shown_at_its_first_record() {
         let topic = levada_model::TopicName::new("t").expect("a name");
         let error = Box::new(ProduceError::NotFound(topic.clone()));
-        let not_found = problem(TransactionError::Produce { topic: topic.clone(), place: 3, error });
+        let not_found = problem(TransactionError::Produce { topic: topic.clone(), index: 3, error });
         assert_eq!(not_found.code, ErrorCode::TopicNotFound);
         assert_eq!(
             not_found.errors.iter().map(|error| error.pointer.as_str()).collect::<Vec<_>>(),
             ["/records/3/topic"]
         );
         let error = Box::new(ProduceError::Closing);
-        let closing = problem(TransactionError::Produce { topic, place: 3, error });
+        let closing = problem(TransactionError::Produce { topic, index: 3, error });
         assert!(closing.errors.is_empty(), "the topic is not the reason");
     }
 }

@@ -1,6 +1,7 @@
 //! The comparisons that are known to give PostgreSQL's result: in conditions, joins, groups, sets and sorts.
 
 use levada_api::echo;
+use levada_model::json;
 
 use super::database::REAL_NAME;
 use super::operations::{Check, Value};
@@ -14,7 +15,7 @@ use crate::plan::catalog::Column;
 use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees;
 use crate::plan::planner::Planner;
-use crate::syntax::{Expr, ExprKind, Name, SortItem};
+use crate::syntax::{Expr, ExprKind, Name, Operator, SortItem};
 use crate::types::Type;
 
 const ORDERED: Roles = with_arrays(TEXT | PADDED | UUID | BOOLEAN | DOUBLE | REAL | MOMENT | TIME | LENGTH | BYTES);
@@ -104,6 +105,16 @@ impl Check<'_> {
             self.warn_of_values(usage, sides);
         } else {
             self.compare(usage, sides);
+        }
+    }
+
+    /// Warns of an operation that PostgreSQL groups in another way, unless PostgreSQL then rejects it.
+    pub(super) fn check_precedence(&self, expr: &Expr, operands: &[Value<'_>]) {
+        let ExprKind::Binary { operator: Operator::Concat, left, .. } = &expr.kind else {
+            return self.warn_of_result(expr, Some("comparisons apply from left to right here, so write parentheses"));
+        };
+        if operands[0].is(JSON) || text_of(left).is_some_and(|text| json::check(text.as_bytes()).is_ok()) {
+            self.warn_of_result(expr, Some("-> binds tighter than || here, so write JSONB_CONCAT or CONCAT"));
         }
     }
 

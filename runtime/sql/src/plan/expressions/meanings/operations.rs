@@ -4,7 +4,7 @@
 //! Not here: the types (`roles`), the lists of what is right (`rules`, `comparisons`), the implicit and the written
 //! conversions (`operands`, `casts`), and what the planner writes to get PostgreSQL's result (`corrections`).
 
-use levada_model::{Feature, json};
+use levada_model::Feature;
 
 use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, turns_into_strings};
 use super::corrections::{COMPOSITE, LOCAL_CLASSES, has_class, is_equality};
@@ -158,16 +158,6 @@ impl<'a> Check<'a> {
     pub(super) fn warn_of_result(&self, expr: &Expr, remedy: Option<&str>) {
         let remedy = remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default();
         self.warn(format!("{} is not known to give PostgreSQL's result{remedy}", self.names.shown(expr)));
-    }
-
-    /// Warns of an operation that PostgreSQL groups in another way, unless PostgreSQL then rejects it.
-    fn check_precedence(&self, expr: &Expr, operands: &[Value<'_>]) {
-        let ExprKind::Binary { operator: Operator::Concat, left, .. } = &expr.kind else {
-            return self.warn_of_result(expr, Some("comparisons apply from left to right here, so write parentheses"));
-        };
-        if operands[0].is(JSON) || text_of(left).is_some_and(|text| json::check(text.as_bytes()).is_ok()) {
-            self.warn_of_result(expr, Some("-> binds tighter than || here, so write JSONB_CONCAT or CONCAT"));
-        }
     }
 
     /// Checks an expression whose children have these types.
