@@ -25,7 +25,7 @@ use levada_membership::Metadata;
 use levada_metadata::{Image, ModuleImage, ModuleVersionImage, Rollback, Topics, TrialImage, topic_modules};
 use levada_model::{ByteBudget, CollectTree, ModuleName, ModuleRef, Tick, Timestamp, limits};
 use levada_partition::LogDirectory;
-use levada_threads::{WatchedValue, boxed, random_id, run_blocking, Scheduler, WorkKind, core_count};
+use levada_threads::{Scheduler, WatchedValue, WorkKind, boxed, core_count, random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
 
 use crate::files::ModuleFiles;

@@ -39,9 +39,11 @@ impl Modules {
         who: &Principal,
         config: &TopicConfig,
     ) -> Result<CheckedSettings, TopicError> {
-        let partitioner = self.check_setting::<dyn Partitioner>(who, ModuleSetting::Partitioner, config.partitioner.as_ref());
+        let partitioner =
+            self.check_setting::<dyn Partitioner>(who, ModuleSetting::Partitioner, config.partitioner.as_ref());
         let partitioner = partitioner.await?;
-        let validator = self.check_setting::<dyn Transform>(who, ModuleSetting::Validator, config.validator.as_ref()).await?;
+        let validator =
+            self.check_setting::<dyn Transform>(who, ModuleSetting::Validator, config.validator.as_ref()).await?;
         let settings = [config.partitioner.clone(), config.validator.clone()];
         Ok(CheckedSettings { settings, digests: partitioner.into_iter().chain(validator).collect() })
     }

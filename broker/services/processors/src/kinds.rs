@@ -43,7 +43,9 @@ pub(crate) fn kind_of(spec: &ProcessorSpec) -> Option<Box<dyn Kind + '_>> {
     use OperatorKind::{Avg, Count, Join, Max, Min, Module, Over, Rank, Sql, Stateful, Sum, Table};
     let operator = spec.operator.as_ref()?;
     Some(match &operator.kind {
-        Count | Sum(_) | Min(_) | Max(_) | Avg(_) | Module { .. } => Box::new(value_aggregate::ValueAggregate { operator }),
+        Count | Sum(_) | Min(_) | Max(_) | Avg(_) | Module { .. } => {
+            Box::new(value_aggregate::ValueAggregate { operator })
+        }
         Sql { text, .. } => Box::new(sql_aggregate::SqlAggregate { spec, operator, text }),
         Join { text, .. } => Box::new(join::Join { spec, operator, text }),
         Table(text) => Box::new(table::Table { spec, text }),

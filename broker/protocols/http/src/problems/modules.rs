@@ -22,7 +22,7 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
             Problem::new(ErrorCode::BodyTooLarge, detail).with(|m| m.limit_value = Some(limit as u64))
         }
         ModuleError::VersionNeeded { .. } => Problem::new(ErrorCode::ModuleInUse, detail),
-        ModuleError::InUse { by, .. }  => {
+        ModuleError::InUse { by, .. } => {
             let used_by: Vec<_> = by.into_iter().map(module_use).collect();
             let names: Vec<_> = used_by.iter().map(|used| format!("{} of {}", used.kind.as_str(), used.name)).collect();
             let detail = if names.is_empty() {

@@ -6,22 +6,24 @@ mod values;
 
 use std::collections::BTreeSet;
 
+use levada_api::SinkRow;
 use levada_engine::EngineHandle;
 use levada_extension::ModuleDigest;
 use levada_metadata::{DocumentFeature, ProcessorSpec, ProcessorStep, Then};
-use levada_model::{Feature, ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, RecordPart, SchemaId, Subject};
+use levada_model::{
+    Feature, ModuleRef, Operation, Principal, RecordPart, Resource, SchemaId, Subject, TopicName, dead_letter,
+};
 use levada_threads::{CpuWork, run_for};
-use levada_api::SinkRow;
 
 use crate::document::features_of_rows;
 use crate::document::permissions::is_between_stages;
 use crate::error::ProcessorError;
 use crate::fields::WrongFields;
+use crate::parts::from_text;
 use crate::steps::pipeline::Pipeline;
 use crate::steps::rules::keeps_rules;
 use modules::check_modules;
 use values::check_values;
-use crate::parts::from_text;
 
 const INTERNAL: &str = "it is the broker's own topic";
 const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
@@ -210,12 +212,7 @@ fn all_steps(spec: &ProcessorSpec) -> Vec<(String, &ProcessorStep)> {
 }
 
 /// Checks that the sink decodes the schemas of its row. A statement registers those of its query in the same command.
-async fn check_sink_schemas(
-    engine: &EngineHandle,
-    who: &Principal,
-    spec: &ProcessorSpec,
-    wrong: &mut WrongFields,
-) {
+async fn check_sink_schemas(engine: &EngineHandle, who: &Principal, spec: &ProcessorSpec, wrong: &mut WrongFields) {
     let row = spec.sql.sink_row.as_deref().and_then(from_text::<SinkRow>).unwrap_or_default();
     let is_visible = engine.check_access(who, Operation::Describe, Resource::Topic(&spec.sink)).is_ok();
     if spec.sql.query.is_some() || row.schemas() == [None, None] || !is_visible {

@@ -18,7 +18,7 @@ pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Opt
         errors.push("/sink/key", "it needs a window");
     }
     let (_, field) = fields.first()?;
-let kind = field.convert(document, errors);
+    let kind = field.convert(document, errors);
     Some(OperatorSpec {
         group_by: match &document.group_by {
             None | Some(GroupBy::Key(_)) => None,
@@ -43,7 +43,8 @@ let kind = field.convert(document, errors);
 
 /// Checks that a document has at most one kind of state, and no field that needs another one.
 fn check_combination(document: &ProcessorDocument, fields: &[(&str, &dyn KindField)], errors: &mut Errors) {
-    for (pointer, _) in fields.iter().skip(1) { errors.push(*pointer, ONE_KIND_RULE);
+    for (pointer, _) in fields.iter().skip(1) {
+        errors.push(*pointer, ONE_KIND_RULE);
     }
     if fields.iter().any(|(_, field)| field.companions().groups) {
         return check_source_names(document, errors);

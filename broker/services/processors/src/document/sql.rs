@@ -7,9 +7,9 @@ use levada_model::{Feature, TopicName};
 
 use crate::fields::Errors;
 use crate::kinds::join::{join_of, stream_table_of};
+use crate::kinds::plan::{fixed_inputs, input_lists};
 use crate::kinds::{AFTER_RULE, fields_of};
 use crate::parts::{from_text, to_text};
-use crate::kinds::plan::{fixed_inputs, input_lists};
 
 /// The records of a source that decide the result of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, WindowShape};
 use levada_model::limits;
 use levada_streams::{Emit, WindowOptions, Windows};
 
-use super::plan::{Companions, KindField, FixedPart, fixed_inputs, fixed_time};
+use super::plan::{Companions, FixedPart, KindField, fixed_inputs, fixed_time};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };

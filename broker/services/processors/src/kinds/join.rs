@@ -7,7 +7,9 @@ use levada_sql::RowJoin;
 use levada_sql::limits::SQL_JOIN_DELAY_MS_MAX;
 use levada_streams::{JoinKind, JoinOptions, JoinShape, OperatorOptions};
 
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms, FixedPart, fixed_inputs};
+use super::plan::{
+    Companions, CompiledOperator, FixedPart, Function, Grouping, Kind, KindField, ResultForm, fixed_inputs, length_ms,
+};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };

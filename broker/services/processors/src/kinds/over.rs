@@ -8,7 +8,10 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use levada_sql::{Columns, OverPlan};
 use levada_streams::OperatorOptions;
 
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms, FixedPart, fixed_inputs, fixed_time};
+use super::plan::{
+    Companions, CompiledOperator, FixedPart, Function, Grouping, Kind, KindField, ResultForm, fixed_inputs, fixed_time,
+    length_ms,
+};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };

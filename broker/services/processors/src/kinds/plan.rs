@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorInput};
+use levada_api::{ProcessorDocument, ProcessorInput, ProcessorJoin};
 use levada_extension::{Aggregator, NativeAggregator, Stateful, StatefulAggregator, TopicAliases};
 use levada_metadata::{OperatorKind, ProcessorStep};
 use levada_model::Needs;

@@ -7,7 +7,9 @@ use levada_metadata::OperatorKind;
 use levada_sql::{Columns, OverPlan};
 use levada_streams::OperatorOptions;
 
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, FixedPart, fixed_inputs};
+use super::plan::{
+    Companions, CompiledOperator, FixedPart, Function, Grouping, Kind, KindField, ResultForm, fixed_inputs,
+};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };

@@ -8,7 +8,10 @@ use levada_model::limits;
 use levada_sql::Columns;
 use levada_streams::OperatorOptions;
 
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, StatefulPlan, length_ms, FixedPart, fixed_inputs, fixed_time};
+use super::plan::{
+    Companions, CompiledOperator, FixedPart, Function, Grouping, Kind, KindField, ResultForm, StatefulPlan,
+    fixed_inputs, fixed_time, length_ms,
+};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };

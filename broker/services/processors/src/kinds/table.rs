@@ -4,7 +4,9 @@ use levada_api::{ProcessorDocument, ProcessorRow, ProcessorStep, ProcessorTable,
 use levada_metadata::{OperatorKind, ProcessorSpec};
 use levada_streams::OperatorOptions;
 
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, FixedPart, fixed_inputs, fixed_time};
+use super::plan::{
+    Companions, CompiledOperator, FixedPart, Function, Grouping, Kind, KindField, ResultForm, fixed_inputs, fixed_time,
+};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };

@@ -2,7 +2,7 @@
 //! a JSON pointer), or a module of the world `aggregator` computes it.
 
 use levada_extension::NativeAggregator;
-use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, WindowShape, SinkKey};
+use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape};
 use levada_sql::Columns;
 use levada_streams::OperatorOptions;
 
@@ -39,7 +39,10 @@ impl ValueAggregate<'_> {
 
 impl Kind for ValueAggregate<'_> {
     fn properties(&self) -> OperatorProperties {
-        aggregate_properties(self.operator, if self.is_module() { OperatorInput::Record } else { OperatorInput::Number })
+        aggregate_properties(
+            self.operator,
+            if self.is_module() { OperatorInput::Record } else { OperatorInput::Number },
+        )
     }
 
     fn check(&self, wrong: &mut WrongFields) {
@@ -60,5 +63,7 @@ impl Kind for ValueAggregate<'_> {
         })
     }
 
-    fn adds_records(&self) -> bool { !self.is_module() }
+    fn adds_records(&self) -> bool {
+        !self.is_module()
+    }
 }

@@ -1,11 +1,11 @@
 //! What an operator task stores beside its windows: its position, its counts, and the modules that it has used.
 //! Not here: the check of a commit point against the log (`tasks::operator`).
 
+use levada_engine::PartitionHandle;
 use levada_extension::ModuleDigest;
 use levada_metadata::SourcePosition;
-use levada_model::{ModuleName, Offset, LeaderEpoch, TopicId};
+use levada_model::{LeaderEpoch, ModuleName, Offset, TopicId};
 use serde::{Deserialize, Serialize};
-use levada_engine::PartitionHandle;
 
 use super::positions::Position;
 use crate::steps::counts::Counts;

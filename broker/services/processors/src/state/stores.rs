@@ -18,7 +18,7 @@ use levada_threads::run_blocking;
 use tokio::sync::{Mutex, Notify, OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
 
-use super::commit_note::{Note, CommitPoint};
+use super::commit_note::{CommitPoint, Note};
 use super::files::StateFiles;
 use super::memory::{MemoryShare, MemoryUse};
 use super::positions::Position;

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_engine::EngineHandle;
 use levada_metadata::{Image, ProcessorSpec};
-use levada_model::{CollectTree, GroupName, Principal, ProcessorName, TopicName, Warning, Timestamp};
+use levada_model::{CollectTree, GroupName, Principal, ProcessorName, Timestamp, TopicName, Warning};
 use levada_sql::RoutingTerm;
 use tokio::time::{Instant, timeout};
-use levada_engine::EngineHandle;
 
 use self::acceptance::Acceptances;
 use self::join_rules::join_doubt;
@@ -31,12 +31,12 @@ use super::double_counts::unclean_warning;
 use super::lost_rows::missed_rows;
 use super::writers::with_earlier;
 use crate::definition::Definition;
+use crate::range_reads::{first_time, fresh_topic};
 use crate::registry::processors::Processors;
 use crate::registry::recent_findings::Answer;
 use crate::state::positions::committed_counts;
 use crate::state::version_note::VersionNote;
 use crate::steps::findings::Findings;
-use crate::range_reads::{first_time, fresh_topic};
 
 /// How long a reader waits for the coordinator of a processor's group.
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -223,12 +223,7 @@ fn sources_of(processors: &[Definition]) -> BTreeSet<&TopicName> {
 
 /// Ends the warning about late records when retention has removed their windows from the result. `all` are the
 /// processors that lead to a result, and `writer` is one of them.
-async fn drop_expired_windows(
-    engine: &EngineHandle,
-    writer: &Definition,
-    all: &[Definition],
-    findings: &mut Findings,
-) {
+async fn drop_expired_windows(engine: &EngineHandle, writer: &Definition, all: &[Definition], findings: &mut Findings) {
     let Some(closed_at) = findings.last_late_window() else { return };
     let sink = &writer.image.spec.sink;
     let mut readers = all.iter().map(|reader| &reader.image.spec).filter(|reader| reader.source(sink).is_some());

@@ -234,7 +234,12 @@ async fn create_topics(client: &Client, document: &ProcessorDocument) -> Result<
 }
 
 /// Stores records in a topic. `describe` names the record with an index, for an error.
-async fn store(client: &Client, topic: &str, records: Vec<NewRecord>, describe: impl Fn(usize) -> String) -> anyhow::Result<()> {
+async fn store(
+    client: &Client,
+    topic: &str,
+    records: Vec<NewRecord>,
+    describe: impl Fn(usize) -> String,
+) -> anyhow::Result<()> {
     let producer = Producer::new(client.clone(), topic, ProducerOptions::default());
     let mut deliveries = Vec::with_capacity(records.len());
     for record in records {

@@ -10,7 +10,7 @@ use levada_streams::Changes;
 use levada_threads::run_blocking;
 
 use crate::registry::processors::Processors;
-use crate::state::commit_note::{Note, UsedModule, CommitPoint};
+use crate::state::commit_note::{CommitPoint, Note, UsedModule};
 use crate::state::stores::{OperatorState, StateGuard, Store};
 use crate::steps::counts::Counts;
 use crate::task_error::Halt;

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use crate::operator::OperatorPlan;
 use crate::registry::processors::Processors;
 use crate::state::checkpoints::Load;
-use crate::state::commit_note::{Note, UsedModule, CommitPoint};
+use crate::state::commit_note::{CommitPoint, Note, UsedModule};
 use crate::state::stores::{OperatorState, Store};
 use crate::steps::counts::Counts;
 use crate::task_error::Halt;
