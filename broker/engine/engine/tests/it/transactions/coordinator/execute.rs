@@ -85,7 +85,7 @@ async fn an_invalid_request_is_rejected_before_anything_is_stored() {
     assert!(matches!(try_execute(&engine, ExecuteRequest::default()).await, Err(TransactionError::Empty)));
     let refused = try_execute(&engine, between_valid_records(to_topic("none", to(0, "x")))).await;
     assert!(
-        matches!(&refused, Err(TransactionError::Produce { topic, place: 1, error }) if topic.as_str() == "none"
+        matches!(&refused, Err(TransactionError::Produce { topic, index: 1, error }) if topic.as_str() == "none"
             && matches!(**error, ProduceError::NotFound(_))),
         "{refused:?}"
     );
