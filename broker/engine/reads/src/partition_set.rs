@@ -244,8 +244,8 @@ impl PartitionSet {
         order
     }
 
-    /// Reads these partitions in order, until there is enough. A partition whose records the store does not return keeps
-    /// its position. The reader gets that error when the others have no records.
+    /// Reads these partitions in order, until there is enough. A partition whose records the store does not return
+    /// keeps its position. The reader gets that error when the others have no records.
     async fn read_each(&self, order: Vec<PartitionKey>, wanted: Room, sharing: Sharing) -> Result<Reads, RoundError> {
         let mut left = wanted;
         let mut reads = Vec::new();

@@ -44,8 +44,8 @@ impl<'a> Logins<'a> {
         self.0.authenticate_scram(user, mechanism, proven, source)
     }
 
-    pub async fn until_remembered(self, who: &Principal) {
-        self.0.until_remembered(who).await;
+    pub fn until_remembered(self, who: &'a Principal) -> impl Future<Output = ()> + Send + 'a {
+        self.0.until_remembered(who)
     }
 
     pub fn renew(self, who: &Principal, new: &Principal) -> Result<(), LoginError> {

@@ -214,7 +214,8 @@ impl MemberReader {
                 continue;
             }
             let topic = self.held[&key].topic.to_string();
-            let (partition, offset) = (key.1.0, to.0);
+            let partition = key.1.0;
+            let offset = to.0;
             if !self
                 .resets
                 .iter()

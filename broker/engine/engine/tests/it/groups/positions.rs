@@ -204,7 +204,8 @@ async fn removed_records_do_not_count_as_lag() {
     let lag = async || {
         let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
         let reported = engine.group_offsets(&me(), &group("g")).await.expect("offsets");
-        let (lag, offset) = (&described.offsets[0], &reported[0]);
+        let lag = &described.offsets[0];
+        let offset = &reported[0];
         assert_eq!((lag.topic.as_str(), lag.partition), (offset.topic.as_str(), offset.partition.0));
         assert_eq!((lag.committed, lag.committed_at), (offset.committed.0, offset.committed_at.0));
         assert_eq!((lag.high_watermark, lag.lag), (offset.high_watermark.0, offset.lag));
