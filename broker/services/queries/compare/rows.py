@@ -19,10 +19,10 @@ def difference(expected: Sequence[Row], actual: Sequence[Row], is_ordered: bool 
     lacking = list((Counter(left) - Counter(right)).elements())
     extra = list((Counter(right) - Counter(left)).elements())
     for row in list(lacking):
-        twin = next((other for other in extra if is_close(row, other)), None)
-        if twin is not None:
+        close_row = next((other for other in extra if is_close(row, other)), None)
+        if close_row is not None:
             lacking.remove(row)
-            extra.remove(twin)
+            extra.remove(close_row)
     if lacking or extra:
         return [
             f"expected {len(left)} rows, found {len(right)}: {len(lacking)} are lacking, and {len(extra)} are extra",

@@ -79,8 +79,8 @@ class Select:
             case "aggregate":
                 return self.groups(definition.groups, definition.aggregate)
             case "ordered aggregate":
-                name, twin = ("LATEST_BY_OFFSET", "arg_max") if definition.takes_latest else ("EARLIEST_BY_OFFSET", "arg_min")
-                return self.groups(("k",), f"«{name}({definition.value})¦{twin}({definition.value}, a.n)»")
+                name, duckdb_name = ("LATEST_BY_OFFSET", "arg_max") if definition.takes_latest else ("EARLIEST_BY_OFFSET", "arg_min")
+                return self.groups(("k",), f"«{name}({definition.value})¦{duckdb_name}({definition.value}, a.n)»")
             case "script aggregator":
                 value = f"COALESCE({definition.value}, {POISON})"
                 aggregate = f"«weighted({value})¦SUM({value} * {self.inputs.aggregator_factor})»"
