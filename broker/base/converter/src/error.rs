@@ -39,7 +39,7 @@ impl Mismatch {
         &self.0.detail
     }
 
-    /// The same mismatch, seen from the object or array that has this member or index.
+    /// Returns this mismatch as seen from the enclosing object or array, where `name` is the field or index.
     #[cold]
     pub(crate) fn within(mut self, name: impl fmt::Display) -> Self {
         let name = shorten(&name.to_string()).replace('~', "~0").replace('/', "~1");

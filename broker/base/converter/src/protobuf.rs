@@ -98,7 +98,7 @@ impl Protobuf {
         }
     }
 
-    /// For each message whose indexes differ in `other`, which has the same outline: whether it is the type of a field.
+    /// For each message whose indexes differ in `other` (same outline), returns whether it is the type of a field.
     pub(crate) fn moved_messages(&self, other: &Self) -> Vec<bool> {
         let fields = self.types.own().iter().flat_map(|message| &message.fields);
         let used: HashSet<_> = fields.filter(|field| field.has_message()).map(|field| field.target).collect();

@@ -253,10 +253,10 @@ impl Schema {
         }
     }
 
-    /// The same, and also applies the rules of a JSON Schema.
+    /// Like [`decode`](Self::decode), but also applies the rules of a JSON Schema.
     ///
     /// # Errors
-    /// Also if the value breaks a rule.
+    /// If decoding fails, or the value breaks a rule.
     #[inline]
     pub fn check(&self, message: Message, payload: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
         match &self.compiled {

@@ -114,9 +114,9 @@ pub enum NativeAssignor {
     Range,
     RoundRobin,
     Sticky,
-    /// The same distribution as `Sticky`. As in Kafka, the names differ in how a classic group changes its assignment.
+    /// Distributes partitions like `Sticky`. As in Kafka, the two differ in how a classic group changes its assignment.
     /// With `sticky`, all members stop and start again. With `cooperative-sticky`, they continue to read what they keep
-    /// and release the rest first (KIP-429). This is the coordinator's part, which does it for both names.
+    /// and release the rest first (KIP-429). That is the coordinator's job, which it does for both names.
     CooperativeSticky,
 }
 

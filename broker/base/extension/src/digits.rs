@@ -110,7 +110,7 @@ impl NumberTypes {
         Ok(restorer.restoration)
     }
 
-    /// The same for the states and the records of a stateful module.
+    /// Restores the digits in the states and the records that a stateful module returns.
     ///
     /// # Errors
     /// If the result or a state becomes too large.

@@ -200,8 +200,8 @@ pub trait ModuleVersion: Send + Sync {
     /// each have one.
     fn copy(&self) -> Arc<dyn ModuleVersion>;
 
-    /// Of an interpreter: the [`Script`] with this text, as a module with its own instances. Blocks while the script
-    /// starts once.
+    /// Loads the [`Script`] with this text into this interpreter, and returns it as a module with its own instances.
+    /// Blocks while the script starts once.
     ///
     /// # Errors
     /// If the script is invalid, or this module is no interpreter.

@@ -16,8 +16,8 @@ pub trait Partitioner: Send + Sync {
     /// The partition for each key (none: a record without a key). `partition_count` is at least 1.
     fn partition(&self, keys: &[Option<&[u8]>], partition_count: u32) -> Vec<PartitionIndex>;
 
-    /// The same for partitioners that may read more than the keys, and may fail. The caller can use the other
-    /// partitions when a script throws on some records.
+    /// Like [`partition`](Self::partition), for partitioners that may read more than the keys, and may fail. The caller
+    /// can use the other partitions when a script throws on some records.
     ///
     /// # Errors
     /// If there is no valid result.

@@ -28,7 +28,7 @@ pub trait Transform: Send + Sync {
     /// If the batch has no result. One record may be the cause; smaller batches find it.
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError>;
 
-    /// The same for a caller that can use the other verdicts when a script throws on some records.
+    /// Like [`transform`](Self::transform), but still returns the other verdicts when a script throws on some records.
     ///
     /// # Errors
     /// If the batch has no result.

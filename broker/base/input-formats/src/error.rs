@@ -101,7 +101,7 @@ impl InputError {
         Self { cause: format!("{}; {more}", self.cause), ..self }
     }
 
-    /// The same cause, as the end of reading.
+    /// Turns this error into one that ends the reading, with the same cause.
     pub(crate) fn fatal(self) -> Self {
         Self { kind: ErrorKind::Input, ..self }
     }

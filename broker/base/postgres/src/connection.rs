@@ -192,10 +192,10 @@ impl TextRow {
             .ok_or_else(|| PostgresError::Protocol(format!("the column {column} of a row has no value")))
     }
 
-    /// The same as a number or a position.
+    /// Parses the value of a column, such as a number or a position.
     ///
     /// # Errors
-    /// If there is none, or it has another form.
+    /// If the value is missing or NULL, or cannot be parsed.
     pub fn parse<T: FromStr>(&self, column: usize) -> Result<T, PostgresError> {
         let value = self.text(column)?.parse();
         value.map_err(|_| PostgresError::Protocol(format!("the column {column} of a row is no {}", type_name::<T>())))

@@ -119,7 +119,7 @@ impl DatabaseUrl {
         self.password.as_deref()
     }
 
-    /// The same URL with another password, or with none.
+    /// Returns this URL with another password, or with none.
     #[must_use]
     pub fn with_password(self, password: Option<String>) -> Self {
         Self { password: password.filter(|password| !password.is_empty()), ..self }

@@ -1,4 +1,4 @@
-//! For tests: an authority in a folder, the certificates that it signs, and a client that trusts it.
+//! A test certificate authority in a folder, the certificates that it signs, and a client that trusts it.
 
 use std::io;
 use std::net::SocketAddr;
@@ -52,7 +52,7 @@ impl TestAuthority {
         self.issue_at(file, names, SystemClock.now())
     }
 
-    /// As [`issue`](Self::issue), at another time.
+    /// Like [`issue`](Self::issue), but issues the certificate at the time `now`.
     pub fn issue_at(&self, file: &str, names: &[&str], now: Timestamp) -> PathBuf {
         let mut params = params("test", now, 1);
         let key = KeyPair::generate().expect("a key");

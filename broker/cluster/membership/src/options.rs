@@ -19,7 +19,7 @@ pub struct ClusterOptions {
     pub advertise: String,
     /// `HOST:PORT` for the Kafka clients of the listener without a name.
     pub kafka_address: Option<String>,
-    /// The same for the listeners that have a name.
+    /// `HOST:PORT` for the Kafka clients of each named listener.
     pub kafka_listeners: BTreeMap<String, String>,
     /// Nodes of one rack can fail together.
     pub rack: Option<String>,

@@ -201,7 +201,7 @@ pub enum Command {
         /// The declaration as JSON, checked by the proposer. `None` removes it.
         declaration: Option<Arc<String>>,
     },
-    /// The same for a function.
+    /// Stores or removes a SQL function.
     DeclareFunction {
         name: ModuleName,
         /// The declaration as JSON, checked by the proposer. `None` removes it.

@@ -219,7 +219,7 @@ impl Image {
         self.last_rebuild_of(name).filter(|rebuild| rebuild.phase != RebuildPhase::Failed)
     }
 
-    /// The same, or the one that has failed.
+    /// The running or failed rebuild that creates, replaces or deletes a processor.
     pub fn last_rebuild_of(&self, name: &ProcessorName) -> Option<&Arc<Rebuild>> {
         self.rebuilds.values().find(|rebuild| rebuild.processors().any(|other| other == name))
     }

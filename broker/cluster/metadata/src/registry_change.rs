@@ -189,7 +189,7 @@ impl RegistryImage {
         }
     }
 
-    /// As [`references_of`](Self::references_of), for a schema that is not stored yet.
+    /// Like [`references_of`](Self::references_of), for a schema that is not stored yet.
     ///
     /// # Errors
     /// If a version does not exist, or there are too many.

@@ -66,7 +66,7 @@ impl FenceError {
         Self { reason: reason.to_string().into(), possible: false }
     }
 
-    /// The same error, with a possible effect if `possible` is true or it had one before.
+    /// Marks this error as having a possible effect if `possible` is true. An earlier mark stays.
     #[must_use]
     pub fn or_possible(self, possible: bool) -> Self {
         Self { possible: self.possible || possible, ..self }

@@ -28,7 +28,7 @@ pub const ENROLL_CALL: &str = "quorum-tls-enroll";
 /// Asks a node whether the caller belongs to its cluster. A transport with TLS accepts it from any key and sends it to
 /// any key. Without a known key or the join secret, the response is [`PeerError::Unproved`].
 pub const STANDING_CALL: &str = "quorum-standing";
-/// In these calls, a transport with a join secret recognises the other end by that secret, and not by a known key.
+/// The calls in which a transport with a join secret recognises its peer by that secret, and not by a known key.
 pub const JOIN_SECRET_CALLS: [&str; 2] = [FOUNDING_CALL, ENROLL_CALL];
 
 /// The transport between nodes: HTTP in the program, a seeded network in the simulation.

@@ -119,8 +119,8 @@ impl Quorum {
         vec![encode(&progress).into(), state.encode().into()]
     }
 
-    /// As [`begin`](Self::begin), with the snapshot of any member. That needs no leader, because applied entries are
-    /// committed.
+    /// Like [`begin`](Self::begin), but starts from the snapshot of any member. That needs no leader, because applied
+    /// entries are committed.
     ///
     /// # Errors
     /// When this version cannot read it. Nothing has changed then.
@@ -215,7 +215,7 @@ impl Quorum {
         })
     }
 
-    /// At the leader: the members that respond and have almost all of the log, itself included.
+    /// On the leader, returns the members that respond and have almost all of the log, including the leader.
     pub fn caught_up(&self) -> BTreeSet<NodeId> {
         let Some(raft) = self.member.raft() else { return BTreeSet::new() };
         let metrics = raft.metrics().borrow().clone();
@@ -230,8 +230,8 @@ impl Quorum {
         followers.map(|(node, _)| *node).chain([metrics.id]).map(NodeId).collect_tree()
     }
 
-    /// At the leader: whether a member responds now, and stores the present log within an election timeout. One that
-    /// has just failed still counts as [caught up](Self::caught_up).
+    /// On the leader, checks whether a member responds now, and stores the present log within an election timeout. One
+    /// that has just failed still counts as [caught up](Self::caught_up).
     pub fn probe(&self, NodeId(node): NodeId) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         let member = self.member.clone();
         let needed = self.member.log.lock().last();
@@ -252,8 +252,8 @@ impl Quorum {
         })
     }
 
-    /// At a leader that is about to stop: makes another voter the leader, if there are three and all respond. It gives
-    /// up after half of an election timeout.
+    /// Transfers leadership to another voter before the leader stops, if there are three voters and all respond. It
+    /// gives up after half of an election timeout.
     ///
     /// A follower rejects candidates while it has a leader. So the votes of the leader and its successor must be a
     /// majority.
@@ -275,13 +275,13 @@ impl Quorum {
         })
     }
 
-    /// At the leader: sets the nodes that get the log. They must include the voters.
+    /// Sets the nodes that get the log, which must include the voters. Call it on the leader.
     pub fn set_nodes(&self, nodes: &BTreeSet<NodeId>) -> Call<()> {
         let nodes: BTreeMap<_, _> = nodes.iter().map(|node| (node.0, EmptyNode {})).collect_tree();
         self.change_members(ChangeMembers::ReplaceAllNodes(nodes))
     }
 
-    /// At the leader: sets which members vote. A leader that is not among them steps down.
+    /// Sets which members vote. Call it on the leader, which steps down if it is not among them.
     pub fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Call<()> {
         self.change_members(ChangeMembers::ReplaceAllVoters(voters.iter().map(|node| node.0).collect()))
     }

@@ -93,7 +93,8 @@ impl RaftLogStorage<Types> for LogStorage {
         self.0.write(LogChange { truncate_from: Some(from.index), ..LogChange::default() }).await.map_err(storage_error)
     }
 
-    /// Also stores a received snapshot: the core purges while another task installs it, and responds after both.
+    /// Purges the log, and also stores a received snapshot: the core purges while another task installs the snapshot,
+    /// and responds after both.
     async fn purge(&mut self, through: LogId) -> Result<(), StorageError> {
         self.0.applied(Some(through)).await.map_err(storage_error)?;
         self.0.write(LogChange { purge_through: Some(through), ..LogChange::default() }).await.map_err(storage_error)

@@ -42,8 +42,8 @@ pub struct PartitionImage {
     /// The epoch that the last unclean election began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unclean: Option<LeaderEpoch>,
-    /// From this epoch on, a record can have the offset of a lost one. The first unclean election or recovery sets it.
-    /// It never changes afterwards, because the ids of webhooks depend on it.
+    /// The first epoch in which a record can have the offset of a lost one. The first unclean election or recovery sets
+    /// it. It never changes afterwards, because the ids of webhooks depend on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reused_from: Option<LeaderEpoch>,
     /// The newest start of an epoch that a leader has stored. An unclean election removes it.

@@ -397,7 +397,7 @@ pub enum TransactionalAppend {
     Offsets {
         /// The producer, with the epoch of its transaction.
         producer: Producer,
-        /// At least one record.
+        /// The records to append. Never empty.
         records: Vec<CoordinatorRecord>,
     },
     /// The end of a producer's transaction, as a control batch.

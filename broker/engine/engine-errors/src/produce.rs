@@ -155,7 +155,7 @@ pub enum ProduceError {
     BatchRecords {
         /// The index of the batch in the request.
         batch: usize,
-        /// At least one invalid record, each with its index in the batch.
+        /// The invalid records, each with its index in the batch. Never empty.
         faults: Vec<(usize, RecordFault)>,
     },
     /// The topic's modules need the records as JSON, and that is too large.

@@ -1,4 +1,4 @@
-//! For whom a module runs: whose quota pays for its time, and whose records it sees.
+//! The user on whose behalf a module runs: whose quota pays for its time, and whose records it sees.
 //!
 //! A module may write records to its log, which all its users share. So each line belongs to the topics of the jobs
 //! that ran when it was written. The host knows no topics, so this compares the end of the log before and after each

@@ -29,7 +29,7 @@ pub fn judge(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verdict
     judge_each(transform, batch)?.into_result()
 }
 
-/// The same for a caller that can use the other verdicts when a script throws on some records.
+/// Like [`judge`], but still returns the other verdicts when a script throws on some records.
 ///
 /// # Errors
 /// When a call returns no usable result.

@@ -155,7 +155,7 @@ mod tests {
         builder.finish().expect("nothing to compress").stamp(Offset(base), LeaderEpoch(0))
     }
 
-    /// The same batch, as if its last records had been removed.
+    /// Builds a batch that looks as if its last records had been removed.
     fn thinned(base: u64, records: u32, compression: Compression) -> Batch {
         let mut bytes = BytesMut::from(&packed(base, records, compression).bytes()[..]);
         bytes[23..27].copy_from_slice(&(records + 9).to_be_bytes());

@@ -37,7 +37,7 @@ pub struct Positions {
 /// Where a reader of a whole topic begins.
 #[derive(Clone, Debug)]
 pub enum TopicStart {
-    /// The same start position in every partition.
+    /// Starts at this position in every partition.
     From(StartPosition),
     /// Where an earlier reader stopped. Newer partitions begin at their start, and dropped ones are left out.
     Positions(Positions),
@@ -46,7 +46,7 @@ pub enum TopicStart {
 /// Where a reader of several topics begins.
 #[derive(Clone, Debug)]
 pub enum TopicsStart {
-    /// The same start position in every partition.
+    /// Starts at this position in every partition.
     From(StartPosition),
     /// Where an earlier reader stopped. Topics without positions begin at their start; positions of other topics are
     /// refused.

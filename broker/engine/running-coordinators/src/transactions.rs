@@ -42,7 +42,7 @@ pub type TransactionRoute = Route<TransactionKind>;
 /// A page of the transactions that are open or being ended.
 #[derive(Clone, Debug, Default)]
 pub struct OpenTransactions {
-    /// By transactional id, each with the first [`TRANSACTION_PARTITIONS_LISTED_MAX`] of its partitions.
+    /// The open transactions by transactional id, each with its first [`TRANSACTION_PARTITIONS_LISTED_MAX`] partitions.
     ///
     /// [`TRANSACTION_PARTITIONS_LISTED_MAX`]: levada_model::limits::TRANSACTION_PARTITIONS_LISTED_MAX
     pub transactions: Vec<TransactionView>,

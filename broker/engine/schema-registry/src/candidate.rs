@@ -102,7 +102,7 @@ impl NewSchema {
         Ok(Candidate { image: self.image(schema.text().clone(), &schema.normal_form()), schema: Arc::new(schema) })
     }
 
-    /// The same candidate, in a text that gives all readers the message indexes of this numbering.
+    /// Rewrites the text of a candidate so that all readers get the message indexes of this numbering.
     pub(crate) fn respell(
         &self,
         registry: &RegistryImage,

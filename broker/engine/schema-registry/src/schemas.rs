@@ -122,10 +122,10 @@ impl Schemas {
         notes
     }
 
-    /// As [`compiled`](Self::compiled), as work of a principal if the schema is not cached.
+    /// Like [`compiled`](Self::compiled), but compiles an uncached schema as CPU work of the principal `who`.
     ///
     /// # Errors
-    /// The same.
+    /// If [`compiled`](Self::compiled) fails.
     pub async fn compile(
         self: &Arc<Self>,
         who: &Principal,

@@ -39,8 +39,8 @@ pub struct SchemaRun {
 }
 
 impl Schemas {
-    /// As [`decoder`](Self::decoder), for these records. If they name a schema that this node lacks, it first catches
-    /// up.
+    /// Like [`decoder`](Self::decoder), for these records. If they name a schema that this node lacks, the node first
+    /// catches up.
     ///
     /// # Errors
     /// If the topic has schemas, and the node cannot catch up.

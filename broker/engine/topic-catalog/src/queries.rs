@@ -44,7 +44,7 @@ pub enum SearchDepth {
     Queued,
 }
 
-/// As [`PartitionHandle::refresh`] for many partitions, with one call for each leader.
+/// Like [`PartitionHandle::refresh`], for many partitions, with one call for each leader.
 ///
 /// # Errors
 /// The first error. The other partitions are still refreshed.

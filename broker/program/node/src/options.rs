@@ -48,7 +48,7 @@ pub struct NodeOptions {
     pub owner_groups_ms: Option<u64>,
     /// What webhooks may call; without entries, nothing.
     pub webhook_allow: Vec<String>,
-    /// The same for webhooks that store replies.
+    /// What webhooks that store replies may call.
     pub webhook_reply_allow: Vec<String>,
     /// The databases to which mirrors may connect; without entries, none.
     pub mirror_allow: Vec<String>,

@@ -20,8 +20,8 @@ use crate::{Backoff, ClientError};
 
 /// Longest silence within a response: above the longest `wait_ms` and several heartbeats of a live stream.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
-/// The same for requests that wait for a backup, make the server compile a module, or make it read its whole object
-/// store, which can take days. TCP's keep-alive finds a server that is gone.
+/// Longest silence for requests that wait for a backup, make the server compile a module, or make it read its whole
+/// object store, which can take days. TCP's keep-alive finds a server that is gone.
 const PATIENT_SILENCE_MAX: Duration = Duration::from_hours(7 * 24);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one request waits for the quota of its principal.
@@ -76,7 +76,7 @@ impl Client {
         Self::with_options(url, ClientOptions::default())
     }
 
-    /// The same, but only the authorities in `certificates` (PEM) are trusted, and not those of the system.
+    /// Like [`new`](Self::new), but trusts only the authorities in `certificates` (PEM), and not those of the system.
     ///
     /// # Errors
     /// If it is not an `http` or `https` address, or there is no certificate.
@@ -140,7 +140,7 @@ impl Client {
         Ok(self.http.request(method, self.path(segments)?))
     }
 
-    /// The same for a request that may take minutes.
+    /// Like [`request`](Self::request), for a request that may take minutes.
     pub(crate) fn patient(&self, method: Method, segments: &[&str]) -> Result<RequestBuilder, ClientError> {
         Ok(self.patient.request(method, self.path(segments)?))
     }
@@ -199,7 +199,7 @@ impl Client {
         self.parse(&self.send_for_reply(request).await?)
     }
 
-    /// The same for a request that creates or replaces something. Also returns whether the request has created it.
+    /// Sends a request that creates or replaces something. Returns the JSON response, and whether it was created.
     pub(crate) async fn send_put<T: DeserializeOwned>(
         &self,
         request: RequestBuilder,
@@ -222,7 +222,7 @@ impl Client {
         self.pages_where(segments, None, split).await
     }
 
-    /// The same with a parameter that selects items.
+    /// Like [`pages`](Self::pages), with a query parameter that filters the items.
     pub(crate) async fn pages_where<P: DeserializeOwned, T>(
         &self,
         segments: &[&str],

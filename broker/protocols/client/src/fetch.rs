@@ -154,8 +154,8 @@ impl Client {
         Ok(self.lookup_with_omissions(topic, key, wait_ms).await?.0)
     }
 
-    /// As [`lookup`](Self::lookup), with a text about the records that the topic lacks, if it is a result that lacks
-    /// some.
+    /// Like [`lookup`](Self::lookup), but also returns a description of the missing records if the topic is a result
+    /// that lacks some.
     ///
     /// # Errors
     /// As for [`lookup`](Self::lookup).

@@ -63,8 +63,8 @@ impl GroupConsumer {
         self.next_retrying_if(query, &mut |_| true).await
     }
 
-    /// As [`next`](Self::next), but `retries` gets each retryable error first. So the caller can show why it waits, or
-    /// give up.
+    /// Like [`next`](Self::next), but `retries` gets each retryable error first. So the caller can show why it waits,
+    /// or give up.
     ///
     /// # Errors
     /// Also the error for which `retries` returns false.

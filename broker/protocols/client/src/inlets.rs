@@ -25,7 +25,7 @@ impl Client {
         Ok(self.inlet_list().await?.inlets)
     }
 
-    /// The same, with the nodes whose requests their health lacks.
+    /// Like [`inlets`](Self::inlets), but also lists the nodes whose requests are missing from the inlets' health.
     pub async fn inlet_list(&self) -> Result<InletList, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", INLETS])?).await
     }

@@ -20,7 +20,7 @@ impl Client {
         self.put_version(name, WASM, wasm, activate).await
     }
 
-    /// The same for a text in JavaScript.
+    /// Like [`put_module`](Self::put_module), for JavaScript source code.
     pub async fn put_script(&self, name: &str, text: String, activate: bool) -> Result<(PutModule, bool), ClientError> {
         self.put_version(name, JAVASCRIPT, text.into(), activate).await
     }

@@ -68,8 +68,8 @@ impl Client {
         self.produce_with_key(topic, records, acks, None).await
     }
 
-    /// The same with an `Idempotency-Key`. A repeated request is stored once, and its response is a `duplicate`. If
-    /// only some partitions store their records, the response has the result of each record, as it has without a key.
+    /// Stores records with an `Idempotency-Key`. A repeated request is stored once, and its response is a `duplicate`.
+    /// If only some partitions store their records, the response has each record's result, as it has without a key.
     ///
     /// # Errors
     /// As [`produce`](Self::produce).
@@ -84,8 +84,8 @@ impl Client {
         self.send_records(request, records.len()).await
     }
 
-    /// The same in a transaction. With a `sequence` the request can be repeated and is stored once. It is the number of
-    /// the first record, counted from 0 in each partition, and all records must name the same partition.
+    /// Stores records in a transaction. With a `sequence`, a repeated request is stored once. The sequence is the
+    /// number of the first record, counted from 0 in each partition. All records must name the same partition.
     ///
     /// # Errors
     /// As [`produce`](Self::produce); `transaction-ended` if the transaction was committed or aborted.
@@ -134,8 +134,8 @@ impl Client {
         Ok(produced)
     }
 
-    /// The same, retried with the same key for at most `retry_for`. Only the response to the first attempt can be a
-    /// `duplicate`: a retry may repeat the response to an earlier attempt, which was lost.
+    /// Stores records, and retries with the same key for at most `retry_for`. Only the response to the first attempt
+    /// can be a `duplicate`: a retry may repeat the response to an earlier attempt, which was lost.
     ///
     /// # Errors
     /// As [`produce`](Self::produce); the error of the last attempt if the time is over.

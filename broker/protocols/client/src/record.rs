@@ -60,7 +60,7 @@ impl NewRecord {
         Self { value: NewValue::Text(text.into()), ..Self::default() }
     }
 
-    /// The same record with a key.
+    /// Sets the key of this record.
     #[must_use]
     pub fn with_key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
@@ -250,7 +250,7 @@ impl Record {
         self.decoded_part(RecordPart::Key).or(self.key.as_deref())
     }
 
-    /// The same for the value.
+    /// The value for display: decoded if it has a schema, and otherwise its stored bytes.
     #[must_use]
     pub fn readable_value(&self) -> Option<&[u8]> {
         self.decoded_part(RecordPart::Value).or(self.value.as_deref())

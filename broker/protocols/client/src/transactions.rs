@@ -121,7 +121,7 @@ impl Client {
         self.send_execute(serde_json::to_vec(transaction)?, idempotency_key).await
     }
 
-    /// The same, and the transaction also accepts records of a queue. So their outputs are stored once.
+    /// Like [`execute`](Self::execute), but also accepts records of a queue, so their outputs are stored once.
     ///
     /// # Errors
     /// As [`execute`](Self::execute); `lock-lost` if a receipt is refused or its record is finished.

@@ -35,7 +35,7 @@ fn the_committed_document_is_the_generated_one() {
 const NAME_PATTERN: &str = "^[a-zA-Z0-9._-]{1,249}$";
 const GROUP_PATTERN: &str = r"^[^\x00-\x1f\x7f-\x9f]{1,249}$";
 
-/// The same for processors, whose names are shorter.
+/// The allowed processor names as a pattern. They are shorter than other names.
 const PROCESSOR_PATTERN: &str = "^[a-zA-Z0-9._-]{1,200}$";
 
 /// The start of the document; the paths come from the handlers.
@@ -131,7 +131,7 @@ const FIRST_PATHS: [&str; 7] = [
 
 /// The media types that `content` keeps if a request body has several, in order of preference.
 const USUAL_REQUEST_TYPES: [&str; 3] = [JSON, OCTET_STREAM, "application/vnd.kafka.json.v2+json"];
-/// The same for a response.
+/// The media types that `content` keeps if a response has several, in order of preference.
 const USUAL_RESPONSE_TYPES: [&str; 3] = [WASM, TEXT, JSON];
 
 /// The document as it is written. A [`Value`] would sort the paths.

@@ -68,7 +68,7 @@ impl SampleRing {
         samples.get(samples.partition_point(|sample| sample.time <= time)).cloned()
     }
 
-    /// The same, but waits until there is one.
+    /// Returns the first sample after a time, and waits until there is one.
     pub(crate) async fn wait_after(&self, time: i64) -> SampleText {
         let mut changes = self.texts.subscribe();
         loop {

@@ -116,8 +116,8 @@ impl Connections {
         while self.tasks.join_next().await.is_some() {}
     }
 
-    /// At the limit, a new connection replaces the oldest one that is silent or has not logged in. If there is none,
-    /// the new one is closed.
+    /// Adds a connection. At the limit, it replaces the oldest one that is silent or has not logged in. If there is
+    /// none, the new one is closed.
     async fn add(&mut self, stream: TcpStream, peer: SocketAddr, endpoint: usize) {
         let connections_max = self.shared.options.max_connections;
         let is_full = self.tasks.len() >= connections_max;

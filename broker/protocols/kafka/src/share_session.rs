@@ -68,7 +68,7 @@ struct OpenSession {
 struct MemberLocks {
     engine: Engine,
     queue: GroupName,
-    /// The same for all fetches, so the session needs no list of its records.
+    /// The lock id that all fetches share, so the session needs no list of its records.
     id: LockId,
 }
 

@@ -44,7 +44,7 @@ impl Health {
         self.check_with(store, depth, BTreeSet::new()).await
     }
 
-    /// The same, and it reads all bytes of these objects, as it does of the known bad ones.
+    /// Like [`check_all`](Self::check_all), but reads all bytes of the `suspects`, as it does for known bad objects.
     #[boxed]
     pub(crate) async fn check_with(
         &self,

@@ -51,7 +51,7 @@ impl RequestField {
         location.ok_or_else(|| InletError::field(field, format!("invalid value {:?}: {rule}", echo(text))))
     }
 
-    /// The same, where `and` and `or` can join the places of a request.
+    /// Like [`parse`](Self::parse), but `and` and `or` can join several locations in a request.
     pub(crate) fn parse_joined(field: &'static str, text: &str) -> Result<Self, InletError> {
         if !text.contains(" or ") && !text.contains(" and ") {
             return Self::parse(field, text);
@@ -64,7 +64,7 @@ impl RequestField {
         Ok(Self::First(choices))
     }
 
-    /// The same for a text that is needed before the values are read.
+    /// Like [`parse`](Self::parse), for a location that is read before the values, so `value:` is rejected.
     pub(crate) fn parse_for_request(field: &'static str, text: &str) -> Result<Self, InletError> {
         match Self::parse(field, text)? {
             Self::Value(_) => {

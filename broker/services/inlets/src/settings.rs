@@ -111,7 +111,7 @@ impl InletSettings {
         echo.in_request(request).map(String::from)
     }
 
-    /// The same for a request that is not verified. A challenge stores nothing, so it needs no signature. But a wrong
+    /// Answers a challenge that is not verified. A challenge stores nothing, so it needs no signature. But a wrong
     /// signature fails, so that the user learns of a wrong secret at once.
     pub fn answer_unsigned_challenge(&self, mut request: InletRequest) -> Option<String> {
         // A stranger gets no large response.

@@ -218,7 +218,7 @@ pub(crate) fn source_of(description: &Description) -> String {
     format!("{}.{}", description.schema, description.name)
 }
 
-/// The same without a description, from the name of the table in the broker.
+/// The schema and the name of a table in the database, derived from its name in the broker.
 pub(crate) fn source_of_name(prefix: &str, table: &TopicName) -> String {
     let short_name = table.as_str().strip_prefix(prefix).unwrap_or(table.as_str());
     if short_name.contains('.') { short_name.to_owned() } else { format!("public.{short_name}") }

@@ -46,7 +46,7 @@ struct Runner {
 #[derive(Serialize, Deserialize)]
 struct ReadMirror(MirrorName);
 
-/// The same, once the node does what the newest metadata say. A task that waits for a retry tries at once.
+/// Asks for a mirror's status once its node follows the newest metadata. A task that waits for a retry tries at once.
 #[derive(Serialize, Deserialize)]
 struct SettleMirror(MirrorName);
 
@@ -93,8 +93,8 @@ impl MirrorService {
         }
     }
 
-    /// The same after a change: the task of the earlier document has ended, and a paused mirror has tried to drop its
-    /// slot.
+    /// The status of a mirror once a change has settled: the task of the earlier definition has ended, and a paused
+    /// mirror has tried to drop its slot.
     pub(crate) async fn settle(&self, name: &MirrorName) -> Option<MirrorStatus> {
         let engine = &self.runners.engine;
         match self.node_of(name)? {

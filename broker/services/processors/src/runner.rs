@@ -37,7 +37,7 @@ use roles::Keeper;
 
 /// The wait before tasks are started again after an error.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
-/// The same if a restore waits for the disk.
+/// The wait before tasks are started again if a restore waits for the disk.
 const DISK_RETRY_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs the tasks of a processor.

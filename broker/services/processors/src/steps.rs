@@ -1,5 +1,5 @@
-//! From stored records to the outputs of a processor's steps. The steps have no effects, so tasks, queries and dry runs
-//! share them.
+//! Turns stored records into the outputs of a processor's steps. The steps have no effects, so tasks, queries and dry
+//! runs share them.
 //!
 //! A good place to start is `pipeline`. Not here: windows and joins (`operator`), and where the outputs go (`tasks`).
 

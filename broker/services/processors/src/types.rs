@@ -44,7 +44,7 @@ pub struct ProcessorProgress {
     pub state: ProcessorState,
     /// Records that were read from the sources. The sum over all tasks would count repartitioned records twice.
     pub records_in: u64,
-    /// The same as [`ProcessorInfo::tasks`].
+    /// The processor's tasks, as in [`ProcessorInfo::tasks`].
     pub tasks: Vec<ProcessorTask>,
 }
 

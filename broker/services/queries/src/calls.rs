@@ -100,8 +100,8 @@ impl QueryService {
         Ok(found)
     }
 
-    /// For the task of a mirror that has fenced its predecessor: the last committed value of a key in its internal
-    /// topic.
+    /// Returns the last committed value of a key in a mirror's internal topic. The caller is the mirror's task, which
+    /// has fenced its predecessor.
     ///
     /// # Errors
     /// See [`QueryCause`].

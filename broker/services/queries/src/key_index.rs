@@ -112,7 +112,7 @@ impl KeyIndexes {
         self.find_at(who, topic, form, wanted, None).await
     }
 
-    /// The same, perhaps for a table of a mirror at a commit whose markers this node knows of.
+    /// Like [`find`](Self::find), but a `cut` reads a mirror's table at a commit whose markers this node knows of.
     #[boxed]
     pub(crate) async fn find_at(
         self: &Arc<Self>,

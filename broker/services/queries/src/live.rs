@@ -48,7 +48,7 @@ const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 const RUN_BYTES: usize = 7 << 10;
 const STAGE_BYTES: usize = 4 << 10;
 const BYTES_PER_REQUEST_BYTE: usize = 16;
-/// The same for the values of its memberships, which stay one text if they are many.
+/// The approximate memory for each byte of a run's membership values, which stay one string if they are many.
 const BYTES_PER_MEMBER_BYTE: usize = 6;
 
 /// Who gets the versions of a run.

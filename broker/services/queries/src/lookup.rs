@@ -24,8 +24,8 @@ pub struct LookedUp {
 }
 
 impl QueryService {
-    /// For the task of a mirror: the offsets of the last committed rows of some keys in one of its tables, which ends
-    /// at `end` by the last commit. It checks no permission, and waits for the build of the key index.
+    /// Gives a mirror's task the offsets of the last committed rows of some keys in one of its tables, which ends at
+    /// `end` by the last commit. It checks no permission, and waits for the build of the key index.
     ///
     /// # Errors
     /// See [`QueryCause`].

@@ -65,7 +65,7 @@ impl Memory {
         self.budget.used_bytes().saturating_sub(copies) <= self.budget.bytes_max() / 2
     }
 
-    /// The same if the copies of rows count.
+    /// Whether at most half of the budget is used, including the copies of rows.
     pub(crate) fn is_half_unused(&self) -> bool {
         self.budget.used_bytes() <= self.budget.bytes_max() / 2
     }

@@ -53,7 +53,7 @@ pub(crate) async fn check_query(
     warnings
 }
 
-/// The same for a declaration.
+/// The schema warnings for a declaration.
 #[boxed]
 pub(crate) async fn check_declaration(
     service: &QueryService,

@@ -208,7 +208,7 @@ impl<'a> Attempt<'a> {
         Err(SqlError::too_large(span, detail))
     }
 
-    /// The same for a stream, a table or a view.
+    /// Like [`to_stored`](Self::to_stored), for the declaration of a stream, a table or a view.
     fn to_stored_source(
         &self,
         declaration: serde_json::Result<String>,

@@ -141,7 +141,7 @@ impl Watcher {
         self.read_partitions(who).await
     }
 
-    /// The same for the changes that this node knows of.
+    /// Reports the committed changes that this node already knows of.
     async fn read_partitions(&self, who: &Principal) -> Result<(), QueryCause> {
         if self.topic.is_deleted() {
             return Err(FetchError::NotFound(self.topic.name().clone()).into());

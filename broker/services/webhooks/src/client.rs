@@ -67,7 +67,7 @@ pub(crate) enum PostResult {
     },
     /// A reply, for a webhook that stores responses.
     Body(StatusCode, Bytes),
-    /// The same with a body above [`WEBHOOK_RESPONSE_BYTES_MAX`].
+    /// A reply whose body is larger than [`WEBHOOK_RESPONSE_BYTES_MAX`].
     BodyTooLarge,
     /// The request was not sent, for this reason.
     NotConnected(String),
@@ -90,7 +90,7 @@ pub(crate) fn open_http(options: EndpointOptions) -> Result<Box<dyn Endpoint>, S
     open_with(Client::builder(), options)
 }
 
-/// The same with a builder that can have other certificates.
+/// Like [`open_http`], with a client builder that can have other certificates.
 pub(crate) fn open_with(builder: ClientBuilder, options: EndpointOptions) -> Result<Box<dyn Endpoint>, String> {
     check_url(&options.allowed, options.responses, &options.url)?;
     let options = Arc::new(options);

@@ -85,7 +85,7 @@ struct Replies<'a> {
 enum Outcome {
     /// The endpoint has taken all outputs.
     Sent,
-    /// The same, and a transaction has stored the replies and accepted the record.
+    /// The endpoint has taken all outputs, and a transaction has stored the replies and accepted the record.
     Replied,
     /// The steps have no output.
     Dropped,

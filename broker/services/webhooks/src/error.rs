@@ -25,7 +25,7 @@ pub enum WebhookError {
     /// The cluster has too many webhooks, or the principal has its share.
     #[error("{0}")]
     TooMany(String),
-    /// As for a processor: the steps are wrong or cannot be checked now, or the metadata cannot be changed.
+    /// A processor error: the steps are wrong or cannot be checked now, or the metadata cannot be changed.
     #[error(transparent)]
     Steps(#[from] ProcessorError),
 }

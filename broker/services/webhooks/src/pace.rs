@@ -12,15 +12,15 @@ use tokio::time::Instant;
 
 /// The number of consecutive failures after which a lane delivers single records.
 const TOLERANCE_MIN: u64 = 5;
-/// The same for an endpoint that has often worked after such failures, because most of its records are bad.
+/// The failure tolerance for an endpoint that has often worked after failures, because most of its records are bad.
 const TOLERANCE_MAX: u64 = 100;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
 /// The longest backoff before a new record, while the earlier records may have caused their failures.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The same for the first probes. So many are likely to find a run of good records among hundreds of bad ones.
+/// The longest backoff for the first probes, which are likely to find a run of good records among hundreds of bad ones.
 const EARLY_PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 const EARLY_PROBES: u64 = 40;
-/// The same for an endpoint that is up.
+/// The longest backoff before a new record if the endpoint is up.
 const DECLINED_WAIT_MAX: Duration = Duration::from_millis(250);
 pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
 
@@ -48,7 +48,7 @@ pub(crate) enum EndpointState {
     Works,
     /// The endpoint or the record is the cause of a failure.
     Doubtful,
-    /// The same, but the endpoint is up, so further requests do it little harm.
+    /// Like `Doubtful`, but the endpoint is up, so further requests do it little harm.
     Declined,
     /// Any record would have failed.
     Unreachable,

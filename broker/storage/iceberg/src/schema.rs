@@ -79,7 +79,7 @@ impl Schema {
         self.with_fields(fields)
     }
 
-    /// The same, but all fields stay as they are.
+    /// Like [`next`](Self::next), but only adds columns: all existing fields stay as they are.
     pub(crate) fn extended(&self, columns: &[TableColumn], last_id: &mut i32) -> Option<Self> {
         let mut fields = self.fields.clone();
         let room = (RECORD_COLUMNS + TABLE_COLUMNS_MAX).saturating_sub(fields.len());

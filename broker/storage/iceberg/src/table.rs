@@ -150,7 +150,7 @@ impl Table {
         }
     }
 
-    /// From now on, no column leaves the table or changes its type.
+    /// Marks the table so that from now on no column leaves it or changes its type.
     pub fn keep_columns(&mut self) {
         if !self.metadata.properties.contains_key(KEEPS_COLUMNS) {
             Arc::make_mut(&mut self.metadata).properties.insert(KEEPS_COLUMNS.to_owned(), "true".to_owned());

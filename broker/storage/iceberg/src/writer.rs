@@ -68,7 +68,7 @@ impl DataWriter {
         self.push_decoded(position, record, Ok(record.value.as_deref()))
     }
 
-    /// The same with the text for the columns, or with the reason why the record's value cannot be decoded.
+    /// Adds a row, given the decoded text for its columns, or the reason why the record's value cannot be decoded.
     ///
     /// # Errors
     /// As for [`push`](Self::push).

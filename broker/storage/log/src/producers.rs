@@ -31,7 +31,7 @@ pub use memory::{EvictionCause, ProducerMemory};
 
 /// The measured memory of a producer, at most.
 const PRODUCER_BYTES: usize = 480;
-/// The same for an idempotency key.
+/// The memory of an idempotency key, at most.
 const KEY_BYTES: usize = 128;
 /// Memory that a log may always use.
 const LOG_BYTES_MIN: usize = 16 << 10;
@@ -131,7 +131,7 @@ pub(crate) struct Producers {
     producers: BTreeMap<ProducerId, Producer>,
     /// The producers without an open transaction, by their last append, oldest first.
     producer_order: BTreeSet<(Timestamp, ProducerId)>,
-    /// The same order for the producers of nodes, which are listed only here.
+    /// The producers of nodes, in the order of `producer_order`. They are listed only here.
     node_order: BTreeSet<(Timestamp, ProducerId)>,
     /// The producers with an open transaction, by its first offset.
     open: BTreeSet<(Offset, ProducerId)>,

@@ -135,7 +135,7 @@ impl Store {
         StoreError::Damaged { url: self.url_of(key), cause: cause.to_string() }
     }
 
-    /// The same for an object that does not exist.
+    /// The error for an object that does not exist. The object is noted in the [sightings](StoreRoot::sightings).
     pub fn missing(&self, key: &str) -> StoreError {
         self.client().note_sighting(key, Sighting::Bad);
         StoreError::Missing { url: self.url_of(key) }
@@ -161,7 +161,7 @@ impl Store {
         self.check_marker(self.client().get(&self.path_of(MARKER), None).await?)
     }
 
-    /// As [`check`](Self::check), for a writer before its PUTs and after them: a PUT also succeeds in another bucket,
+    /// Like [`check`](Self::check), for a writer before its PUTs and after them: a PUT also succeeds in another bucket,
     /// or in a directory that is not mounted. It repeats a GET that fails, but none that finds no marker, because a
     /// mount hides those PUTs.
     ///
@@ -256,8 +256,8 @@ impl Store {
         self.client().delete(&self.path_of(""), keys.iter().map(|key| self.path_of(key)).collect()).await
     }
 
-    /// In a directory, removes and counts the files that PUTs left more than an hour ago. Removes empty directories,
-    /// too.
+    /// If the store is a directory, removes and counts the files that PUTs left more than an hour ago. Removes empty
+    /// directories, too.
     ///
     /// # Errors
     /// When the file system fails.

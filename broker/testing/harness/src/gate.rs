@@ -97,7 +97,7 @@ impl Gate {
         self.shared.state.lock().shut_for_copies = true;
     }
 
-    /// From now on each segment swap of a compaction waits.
+    /// Makes each segment swap of a compaction wait from now on.
     pub fn shut_for_swaps(&self) {
         self.shared.state.lock().shut_for_swaps = true;
     }

@@ -44,7 +44,7 @@ impl Bench {
         }
     }
 
-    /// The same clock, another disk.
+    /// Returns a bench with the same clock and another disk.
     pub fn with(&self, storage: impl Storage) -> Self {
         let is_gated = (&storage as &dyn Any).is::<Gate>();
         Self { clock: self.clock.clone(), storage: Arc::new(storage), data_dir: self.data_dir.clone(), is_gated }
@@ -103,7 +103,7 @@ impl Node {
         Ok(Self { processors, engine })
     }
 
-    /// The same with standbys for each changelog above `standby_log_bytes`.
+    /// Like [`open_with_memory`](Self::open_with_memory), with standbys for each changelog above `standby_log_bytes`.
     pub fn open_with_limits(options: EngineOptions, bytes: u64, standby_log_bytes: u64) -> Result<Self, OpenError> {
         let (engine, processors) = Engine::open_with(options, |engine| {
             ProcessorService::with_options(

@@ -58,7 +58,7 @@ pub async fn put(engine: &Node, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
     put_as(engine, P, spec).await
 }
 
-/// The same for another processor.
+/// Creates or replaces the processor with this name.
 pub async fn put_as(engine: &Node, name: &str, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
     engine.processors.put_processor(&me(), &called(name), spec).await.expect("the processor is taken")
 }

@@ -41,7 +41,7 @@ impl Worker {
         worker
     }
 
-    /// The same client at another node.
+    /// Returns a copy of this client that calls another node.
     pub fn at(&self, engine: &Engine) -> Self {
         Self { engine: engine.clone(), ..self.clone() }
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 /// The real time within which a condition must become true, unless the test gives another.
 pub const LONG: Duration = Duration::from_secs(30);
-/// The same for a cluster, for other processes and for work that needs the cores. In a simulation it is simulated time.
+/// The time limit for a cluster, other processes and work that needs the cores. In a simulation it is simulated time.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// One wait, which begins when it is created. [`until`], [`patiently`] and [`eventually`] are its short forms.
@@ -67,7 +67,7 @@ impl Wait {
         Self { begun: Begun::Simulated(tokio::time::Instant::now()), limit: PATIENCE, pace }
     }
 
-    /// The same wait with other pauses.
+    /// Sets the pace of this wait's pauses.
     pub fn at(self, pace: Pace) -> Self {
         Self { pace, ..self }
     }

@@ -1,4 +1,4 @@
-//! From the bytes of a message to its JSON, by Protobuf's JSON mapping.
+//! Decodes the bytes of a message to JSON, following Protobuf's JSON mapping.
 //!
 //! Fields may come in any order, and more than once. So the decoder first lists the fields of one message, and then
 //! writes them in the order of the schema. A time, a duration or a field mask that has no text in the mapping stays an

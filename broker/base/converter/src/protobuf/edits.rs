@@ -56,8 +56,8 @@ enum Entry {
 }
 
 impl Numbering {
-    /// The same Protobuf schema, in a text whose descriptor and whose `message` blocks both give these indexes. Most
-    /// texts stay as they are: only a map before a nested message makes a difference.
+    /// Rewrites a Protobuf schema so that its descriptor and its `message` blocks both give the indexes of this
+    /// numbering. Most texts stay as they are: only a map before a nested message makes a difference.
     pub fn spell(self, text: &str) -> Cow<'_, str> {
         let tokens: Vec<_> = tokens(text).collect();
         let label = if tokens.get(2).is_some_and(|(_, syntax)| syntax.contains("proto3")) { "" } else { "optional " };

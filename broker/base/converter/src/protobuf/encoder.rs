@@ -1,4 +1,4 @@
-//! From JSON to the bytes of a message. They are the bytes that Java writes, so that equal keys get the same partition:
+//! Encodes JSON as a Protobuf message. The bytes are those that Java writes, so that equal keys get the same partition:
 //! fields in the order of their numbers, no defaults, and both parts of a map's entry.
 //!
 //! The depth of the JSON, which the caller has checked, bounds the recursion.

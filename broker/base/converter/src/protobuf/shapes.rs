@@ -1,4 +1,4 @@
-//! From a message to the shape of its JSON, and from a shape to the text of a schema.
+//! Converts a message to the shape of its JSON, and a shape to the text of a schema.
 
 use std::collections::{BTreeSet, HashSet};
 

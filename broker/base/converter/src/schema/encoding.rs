@@ -1,4 +1,4 @@
-//! From JSON to a frame and a payload, in any language.
+//! Encodes JSON as a frame and a payload, for any schema language.
 
 use levada_model::json::{self, JsonPointer};
 use levada_model::{SchemaId, varint};
@@ -35,10 +35,10 @@ impl Schema {
         self.encode_from(Origin::Producer, id, message, text, input, out).map(drop)
     }
 
-    /// As [`encode`](Self::encode), for JSON with this origin.
+    /// Like [`encode`](Self::encode), for JSON with this origin.
     ///
     /// # Errors
-    /// Also if a value has lost the branch of its union.
+    /// If [`encode`](Self::encode) would fail, or a value has lost the branch of its union.
     pub fn encode_from(
         &self,
         origin: Origin<'_>,
@@ -85,7 +85,7 @@ impl Schema {
         }
     }
 
-    /// The same for a key, which may also be the bare text of a string.
+    /// Like [`encode_from`](Self::encode_from), for a key, which may also be the bare text of a string.
     ///
     /// # Errors
     /// If it fits in neither form.

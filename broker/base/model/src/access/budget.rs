@@ -66,7 +66,7 @@ impl ByteBudget {
         Self { total, owner: Principal::broker(), of_principal: None, of_subject: None }
     }
 
-    /// The same budget for the users of one principal. Together they leave the [reserve](share_of) to the others.
+    /// Returns this budget for the users of one principal. Together they leave the [reserve](share_of) to the others.
     #[must_use]
     pub fn of(&self, who: &Principal) -> Self {
         let of_principal = leaves_reserve(who).then(|| self.total.account(who.as_str()));

@@ -86,7 +86,7 @@ impl ClusterError {
         Self::new(ClusterCause::NodeUnreachable, format!("node {node} cannot be reached: {reason}"))
     }
 
-    /// The same error, with a possible effect if `possible` is true or it had one before.
+    /// Marks this error as having a possible effect if `possible` is true. An earlier mark stays.
     #[must_use]
     pub fn or_possible(self, possible: bool) -> Self {
         Self { possible: self.possible || possible, ..self }

@@ -80,7 +80,7 @@ pub fn check(bytes: &[u8]) -> Result<&str, JsonError> {
     scan(bytes, &mut |_| ())
 }
 
-/// The same. If the text is an object, `visit` gets each member.
+/// Like [`check`], but also calls `visit` with each field if the text is an object.
 ///
 /// # Errors
 /// As for [`check`]. `visit` has then got the members before the error.
@@ -198,7 +198,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// The same for an array. `read` must take one element.
+    /// Takes the next value if it is an array, and returns whether it is one. `read` must take one element per call.
     ///
     /// # Errors
     /// The first one of the text or of `read`.

@@ -238,8 +238,8 @@ impl Situation {
         }
     }
 
-    /// Without TLS, an empty node with a wrong secret rejects a call as a cluster would. It must not make a growing
-    /// node unready.
+    /// Whether this node ignores rejected calls. Without TLS, an empty node with a wrong secret rejects a call as a
+    /// cluster would, and that must not make a growing node unready.
     fn ignores_rejections(&self) -> bool {
         self.is_ready && !self.is_secured && matches!(self.shape, ClusterShape::Single { .. })
     }

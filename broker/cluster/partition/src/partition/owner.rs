@@ -40,7 +40,8 @@ impl Partition {
         self.enqueue(append.is_without_records(), append)
     }
 
-    /// As [`push`](Self::push), for a producer that cannot know that a partition retires.
+    /// Like [`push`](Self::push), but works on a retiring partition too, for producers that cannot know that it
+    /// retires.
     ///
     /// # Errors
     /// As [`push`](Self::push).

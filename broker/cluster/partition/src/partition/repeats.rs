@@ -34,7 +34,7 @@ impl Partition {
         Ok(stored.filter(|first| first.base_offset < self.high_watermark()))
     }
 
-    /// As [`find_repeat`](Self::find_repeat) for each append. It also finds uncommitted appends, and waits for their
+    /// Like [`find_repeat`](Self::find_repeat), for each append. It also finds uncommitted appends, and waits for their
     /// commit. An append that it does not find cannot be committed from an earlier epoch. It waits for a second at
     /// most.
     ///

@@ -154,8 +154,8 @@ impl Partition {
         timeout(SETTLE_WAIT, settled).await.unwrap_or_else(|_| Err(ClusterError::leader_settling(self.index)))
     }
 
-    /// As [`wait_until_settled`](Self::wait_until_settled), and until all accepted appends are committed. That includes
-    /// those whose results were sent earlier: with `acks=leader`, or as an error with a possible effect.
+    /// Like [`wait_until_settled`](Self::wait_until_settled), but also waits until all accepted appends are committed,
+    /// even those answered earlier: with `acks=leader`, or as an error with a possible effect.
     ///
     /// # Errors
     /// Also when too few replicas are in sync to commit them.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 /// The memory that a batch needs besides its bytes: its decoded header, the counter of its shared bytes, what the
 /// allocator adds to both, and a little unused capacity.
 const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + 96;
-/// The same for a group: its entries in two lists, which may be half empty.
+/// The memory overhead of a group: its entries in two lists, which may be half empty.
 const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<TailCache>, u64)>());
 
 /// What a partition keeps even without a recent read, besides its oldest group.
@@ -92,7 +92,7 @@ struct Kept {
     aborted: VecDeque<AbortedTransaction>,
     /// The memory of all groups that were ever added.
     added_bytes: u64,
-    /// The same at the last maintenance.
+    /// The value of `added_bytes` at the last maintenance.
     maintained_bytes: u64,
     /// The lowest offset at which a read has begun: in this period, and in the one before.
     lowest_reads: [Option<Offset>; 2],

@@ -123,7 +123,7 @@ impl Coordinator {
         })
     }
 
-    /// The same in a transaction, as [`add_transaction_offsets`](Self::add_transaction_offsets).
+    /// Commits offsets in a transaction, like [`add_transaction_offsets`](Self::add_transaction_offsets).
     ///
     /// # Errors
     /// The outer error concerns the member, the inner one the transaction.

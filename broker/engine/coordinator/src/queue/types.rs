@@ -227,7 +227,7 @@ pub struct DeadRecords {
     pub creator: Arc<str>,
     /// The epoch of the queue.
     pub epoch: QueueEpoch,
-    /// At least one run, sorted by partition and offset.
+    /// The runs of dead records, sorted by partition and offset. Never empty.
     pub runs: Vec<DeadRun>,
 }
 

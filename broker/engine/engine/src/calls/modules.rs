@@ -76,8 +76,9 @@ impl Engine {
         self.activate(who, name, version, None).await
     }
 
-    /// The same with a trial of at most `MODULE_TRIAL_MS_MAX`: the previous version repeats each call that fails, and
-    /// becomes active again if it succeeds. A trial that begins during another one has the same previous version.
+    /// Like [`activate_module`](Self::activate_module), with a trial of at most `MODULE_TRIAL_MS_MAX`: the previous
+    /// version repeats each call that fails, and becomes active again if it succeeds. A trial that begins during
+    /// another one has the same previous version.
     ///
     /// # Errors
     /// Also [`ModuleError::NoTrial`] and [`ModuleError::OlderNode`].

@@ -20,7 +20,7 @@ impl Engine {
         self.parts.context.metadata.image().trust.nodes.is_required
     }
 
-    /// From now on nodes call each other only over TLS, and the shared secret is worthless. The cluster keeps running.
+    /// Makes the nodes call each other only over TLS, so the shared secret is worthless. The cluster keeps running.
     ///
     /// # Errors
     /// When the principal may not alter the cluster, or a node is down, older, or not reachable over TLS.

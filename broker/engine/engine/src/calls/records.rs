@@ -117,7 +117,7 @@ impl Engine {
         self.assign_producer_id(who, self.parts.context.producer_ids.give()).await
     }
 
-    /// The same for a producer whose epoch stays 0. No client can fence it with a higher one.
+    /// Assigns a producer id whose epoch stays 0. No client can fence the producer with a higher epoch.
     ///
     /// # Errors
     /// As [`init_producer`](Self::init_producer).

@@ -158,7 +158,7 @@ impl Engine {
         self.subjects().read_registry(|registry| async move { self.schema_in(who, &registry, key) }).await
     }
 
-    /// The same schema, compiled.
+    /// The compiled schema with this id, if `who` may read a version that has it.
     #[boxed]
     pub async fn compiled_schema(&self, who: &Principal, id: SchemaId) -> Result<Arc<Schema>, RegistryError> {
         self.check_login(who)?;

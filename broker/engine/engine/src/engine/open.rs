@@ -64,8 +64,8 @@ impl Engine {
         Self::open_in(&options, Arc::new(directory), Box::new(|_| Vec::new()))
     }
 
-    /// As [`open`](Self::open), with a service above the engine. `new_service` creates it before any part of the engine
-    /// starts.
+    /// Like [`open`](Self::open), with a service above the engine. `new_service` creates it before any part of the
+    /// engine starts.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -79,7 +79,7 @@ impl Engine {
         })
     }
 
-    /// As [`open_with`](Self::open_with), with several services. `new_services` returns two values: the services for
+    /// Like [`open_with`](Self::open_with), with several services. `new_services` returns two values: the services for
     /// the engine, in the order in which they stop, and the caller's own references to them.
     ///
     /// # Errors
@@ -102,7 +102,7 @@ impl Engine {
         Ok((engine, kept.expect("an open engine has created its services")))
     }
 
-    /// As [`open`](Self::open), with planted bugs in its logs that a test must find.
+    /// Like [`open`](Self::open), but plants bugs in the engine's logs that a test must find.
     ///
     /// # Errors
     /// As [`open`](Self::open).

@@ -48,7 +48,7 @@ pub struct ExecuteRequest {
     pub key: Option<(String, [u8; 32])>,
     /// The schemas that the records name, by their index.
     pub encodings: BTreeMap<usize, [Option<PartEncoding>; 2]>,
-    /// The same flag as [`ProduceRequest::is_erasure`].
+    /// Whether the records are tombstones for stored values. See [`ProduceRequest::is_erasure`].
     pub is_erasure: bool,
 }
 

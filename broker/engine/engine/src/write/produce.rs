@@ -105,8 +105,8 @@ impl RecordWriter {
         self.begin_in(who, &topic, request).await
     }
 
-    /// The same for this topic, and not for a later one of the same name. A processor has checked its quota of module
-    /// time before its steps. If that counted again here, the steps could use it up for ever.
+    /// Produces to exactly this topic, never to a later one of the same name. A processor has checked its quota of
+    /// module time before its steps. If that counted again here, the steps could use it up for ever.
     ///
     /// # Errors
     /// See [`ProduceError`]; nothing was stored then.

@@ -39,7 +39,7 @@ pub enum GroupSelection {
     All,
     /// The groups that may be in a sample.
     Sampled,
-    /// At least the groups that read this topic.
+    /// The groups that read this topic, and possibly others.
     Readers(TopicName),
 }
 

@@ -101,7 +101,7 @@ pub enum AssignorName {
     RoundRobin,
     /// Evenly, with as few moved partitions as possible.
     Sticky,
-    /// The same as `sticky`.
+    /// Assigns partitions in the same way as `sticky`.
     #[default]
     CooperativeSticky,
     Module {

@@ -110,7 +110,7 @@ pub enum Entry {
     Transactional {
         /// The transaction's producer id and epoch.
         producer: Producer,
-        /// At least one record.
+        /// The records to append. Never empty.
         records: Vec<CoordinatorRecord>,
     },
     /// The end of a transaction in this partition.

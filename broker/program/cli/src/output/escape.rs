@@ -19,12 +19,12 @@ pub(crate) fn quoted_lines(text: &str) -> String {
     text.lines().map(|line| format!("| {}", safe_lines(line))).collect::<Vec<_>>().join("\n")
 }
 
-/// The same JSON value on one line. A line break in JSON is white space between tokens.
+/// Puts a JSON value on one line. A line break in JSON is white space between tokens.
 pub(crate) fn json_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }
 
-/// The same JSON value, safe for a terminal. JSON requires escapes only for characters below the space.
+/// Makes a JSON value safe to print on a terminal. JSON requires escapes only for characters below the space.
 pub(crate) fn safe_json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len());
     for char in json.chars() {

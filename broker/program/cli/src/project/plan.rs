@@ -74,7 +74,7 @@ impl Context<'_> {
         Err(entry.error(pointer, format_args!("there is no topic {name}: add [topics.{name:?}], or a CREATE STREAM")))
     }
 
-    /// The same for a module.
+    /// Checks that the module that a field names exists after the plan.
     pub(super) fn check_module(&self, entry: &Entry<'_>, pointer: &str) -> anyhow::Result<()> {
         let Some(text) = entry.members.pointer(pointer).and_then(Value::as_str) else { return Ok(()) };
         let name = entry.at(pointer, ModuleRef::new(text))?.name.to_string();

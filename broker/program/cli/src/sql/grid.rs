@@ -22,7 +22,7 @@ const WIDTH_MAX: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Style {
     Table,
-    /// With `has_changes`, each row begins with `row` or `delete`, and its key.
+    /// CSV output. With `has_changes`, each row begins with `row` or `delete`, and its key.
     Csv {
         has_changes: bool,
     },

@@ -29,7 +29,7 @@ use crate::state::{AppState, HasQuota, NeedsReserve};
 
 /// The paths whose handlers need a [`Visitor`] begin like this.
 const VISITOR_PATHS: [&str; 4] = ["/v1/login", "/v1/session", "/v1/inlets", "/in/"];
-/// These paths have the same pages for everyone: the dashboard's screens, and Swagger UI.
+/// The paths whose pages are the same for everyone: the dashboard's screens, and Swagger UI.
 const OPEN_FOLDERS: [&str; 2] = ["/ui", "/docs"];
 
 /// Decides whether a request reaches the router, and as which principal.

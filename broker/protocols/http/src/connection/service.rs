@@ -55,12 +55,12 @@ type Inner = BoxCloneSyncService<Request, Response, Infallible>;
 pub(crate) struct HttpService {
     state: AppState,
     routes: Arc<GatedRouter>,
-    /// The same routes for pages of allowed origins.
+    /// The routes with CORS for pages of allowed origins.
     cors: Cors<Inner>,
-    /// The same routes for pages of any origin that have a ticket.
+    /// The routes with CORS for pages of any origin that have a ticket.
     ticket_cors: Cors<Inner>,
-    /// The same for a ticket in the URL. It allows credentials, with which a beacon always asks. The gate ignores a
-    /// cookie or a client certificate beside a ticket, and the response to a preflight is valid only for its own URL.
+    /// The routes with CORS for a ticket in the URL. They allow credentials, which a beacon always sends. The gate
+    /// ignores a cookie or client certificate beside a ticket, and a preflight response is valid only for its own URL.
     url_ticket_cors: Cors<Inner>,
 }
 

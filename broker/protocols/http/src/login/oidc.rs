@@ -74,7 +74,7 @@ impl OidcAttempt {
 }
 
 impl Oidc {
-    /// It does not ask the provider: the broker starts and serves tokens while that is down.
+    /// Creates the client without contacting the provider, so the broker starts and serves tokens while that is down.
     ///
     /// # Errors
     /// When the system has no certificate authorities.

@@ -94,7 +94,7 @@ impl ApiRouter {
         self
     }
 
-    /// The same, and also serves the operation under this prefix, which the document does not list.
+    /// Adds an operation, and also serves it under this prefix, which the OpenAPI document does not list.
     pub(crate) fn route_also_under(mut self, prefix: &str, operation: Operation) -> Self {
         self.router = self.router.route(&format!("{prefix}{}", operation.path), operation.methods.clone());
         self.route(operation)

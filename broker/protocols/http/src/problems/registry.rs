@@ -8,13 +8,13 @@ use crate::response::ConfluentProblem;
 
 /// Confluent's code for a subject without versions.
 pub(crate) const NO_SUBJECT: u32 = 40401;
-/// The same for an id, a GUID or a text that no schema has.
+/// Confluent's code for an id, a GUID or a text that no schema has.
 pub(crate) const NO_SCHEMA: u32 = 40403;
-/// The same for an invalid schema.
+/// Confluent's code for an invalid schema.
 pub(crate) const INVALID_SCHEMA: u32 = 42201;
-/// The same for a change that the state forbids.
+/// Confluent's code for a change that the state forbids.
 pub(crate) const NOT_PERMITTED: u32 = 42205;
-/// The same for a version that a schema refers to.
+/// Confluent's code for a version that a schema refers to.
 const REFERENCED: u32 = 42206;
 
 pub(crate) fn problem(error: &RegistryError) -> Problem {

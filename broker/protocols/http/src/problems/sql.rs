@@ -56,7 +56,7 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
     if error.is_partial { problem.effect(Effect::Partial) } else { problem }
 }
 
-/// The same for the bearer of a ticket.
+/// The problem that the bearer of a ticket sees for a failed call or query.
 pub(crate) fn for_bearer(error: BearerError, fields: FieldsIn) -> Problem {
     match error {
         BearerError::NoQuery(name) => Problem::new(
@@ -74,7 +74,7 @@ pub(crate) fn for_bearer(error: BearerError, fields: FieldsIn) -> Problem {
     }
 }
 
-/// The same for a request with files.
+/// The problem for a failed SQL request with files. It points to the place of the error, if that is known.
 pub(crate) fn of_files(ApplyError { error, pointer }: ApplyError) -> Problem {
     let problem = problem(*error, FieldsIn::Json);
     let detail = problem.detail.clone();

@@ -35,7 +35,7 @@ impl<T: DeserializeOwned + Send + 'static> FromRequest<AppState> for JsonBody<T>
     }
 }
 
-/// The same for an object whose fields are all optional. An empty body counts as `{}`, whatever its media type.
+/// Like [`JsonBody`], for an object with only optional fields. An empty body counts as `{}`, whatever its media type.
 pub(crate) struct OptionalJsonBody<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Default + Send + 'static> FromRequest<AppState> for OptionalJsonBody<T> {

@@ -15,7 +15,7 @@ use super::json::to_line;
 /// it.
 const REGISTRY_ROOTS: [&str; 9] =
     ["subjects", "schemas", "compatibility", "config", "mode", "contexts", "associations", "exporters", "dek-registry"];
-/// The same for REST Proxy.
+/// The first segments of REST Proxy's paths.
 const PROXY_ROOTS: [&str; 5] = ["topics", "v3", "kafka", "consumers", "brokers"];
 
 /// A problem, with the code that it has on Confluent's paths.

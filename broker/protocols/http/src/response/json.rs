@@ -15,7 +15,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
     }
 }
 
-/// The same for a line that is written already.
+/// Builds a JSON response from a line that is already serialized.
 pub(crate) fn json_response(line: Vec<u8>) -> Response {
     let mut response = Response::new(line.into());
     response.headers_mut().insert(header::CONTENT_TYPE, const { HeaderValue::from_static(JSON) });

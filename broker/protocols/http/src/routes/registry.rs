@@ -154,7 +154,7 @@ fn content(schema: &SchemaImage, params: &RegistryParams) -> SchemaContent {
     }
 }
 
-/// The same in the format that the client wants.
+/// A schema with its text in the format that the client asks for.
 async fn formatted(
     engine: &Engine,
     who: &Principal,

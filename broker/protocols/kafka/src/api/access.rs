@@ -18,8 +18,8 @@ pub(super) async fn describe_access(call: &Call<'_>) -> Result<Arc<AccessImage>,
     Ok(call.engine.describe_access(call.who)?)
 }
 
-/// The same for a client that may change them, in a request with this many entries. The engine checks the client again,
-/// but only if there is a change: a request that finds or changes nothing must be rejected too.
+/// Like [`describe_access`], for a client that may make changes, in a request with this many entries. The engine checks
+/// the client again, but only if there is a change: a request that finds or changes nothing must be rejected too.
 pub(super) async fn begin_change(call: &Call<'_>, entries: usize) -> Result<Arc<AccessImage>, Failure> {
     if call.who.is_anonymous() {
         let message = "changes of ACLs, users and quotas need authentication; use SASL with the operator token";

@@ -20,7 +20,7 @@ const LONG_WAIT: Duration = Duration::from_secs(2);
 /// How far the broker reads ahead after a short wait, and how long it waits for each further part. More would let a
 /// busy client send more requests, which then wait too.
 const AFTER_SHORT_WAIT: (usize, Duration) = (1 << 20, Duration::from_millis(1));
-/// The same after a long wait.
+/// How far the broker reads ahead after a long wait, and how long it waits for each further part.
 const AFTER_LONG_WAIT: (usize, Duration) = (limits::KAFKA_INFLIGHT_BYTES_MAX, Duration::from_millis(100));
 
 /// The reading half of a connection.

@@ -34,7 +34,7 @@ const NEAR_OFFSETS: u64 = 32;
 const RECORD_BYTES: usize = 10;
 /// The task waits while more than this many bytes are on their way to the disk.
 const PENDING_BYTES_MAX: usize = 4 << 20;
-/// The same for the appends in the queue of one partition.
+/// The task waits while the queue of one partition has at least this many appends.
 const QUEUED_APPENDS_MAX: usize = 16;
 /// The task must also look after its slot while no coordinator answers.
 const FENCE_WAIT: Duration = Duration::from_secs(30);

@@ -29,7 +29,7 @@ pub enum SourceChange {
     Migrated,
     /// A table gets the rows of another definition, as ordinary updates.
     Redefined,
-    /// The same, but the table gets all its rows again, so that later readers need no earlier record.
+    /// Like `Redefined`, but the table gets all its rows again, so that later readers need no earlier record.
     Rewritten,
     /// A stream gets all its records again, and its start moves past the old ones.
     Replaced,

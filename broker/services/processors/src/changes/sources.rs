@@ -61,7 +61,7 @@ pub(super) async fn shortened_streams<'a>(
     shortened
 }
 
-/// The same question for one source.
+/// Whether a processor reads this source from the start, although retention has removed the first rows written there.
 pub(crate) async fn is_shortened(
     engine: &EngineHandle,
     image: &Image,

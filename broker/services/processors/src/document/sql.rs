@@ -154,7 +154,7 @@ fn rows_of(spec: &ProcessorSpec, topic: &TopicName) -> Vec<ProcessorRow> {
     reads_of(spec, topic).into_iter().map(|(row, _)| row).collect()
 }
 
-/// The same, each with the steps of SQL that come first after it.
+/// The rows as which a definition reads a topic, each with the SQL steps that come first after it.
 pub(crate) fn reads_of(spec: &ProcessorSpec, topic: &TopicName) -> Vec<(ProcessorRow, Vec<ProcessorStep>)> {
     let inputs = spec.sql.inputs.iter().filter(|input| input.topic == *topic);
     let mut reads: Vec<_> =

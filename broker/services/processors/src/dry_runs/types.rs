@@ -206,7 +206,7 @@ pub enum CompareWith {
     /// The current definition of this processor.
     Active(ProcessorName),
     Document(Box<ProcessorSpec>),
-    /// The same document with today's rules. The document that is tried has these changes of its rules.
+    /// The tried definition with the current rules. The dry run itself applies these changes to the rules.
     RulesBefore(RulesByTopic),
 }
 

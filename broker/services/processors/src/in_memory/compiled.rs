@@ -27,7 +27,7 @@ pub struct CompiledDocument {
 pub struct SharedOperators(Arc<WeakMap<[u8; 32], OperatorPlan>>);
 
 impl CompiledDocument {
-    /// For runs in this mode, at any time.
+    /// Compiles a definition for runs in this mode, at any time.
     ///
     /// # Errors
     /// If the document is invalid.

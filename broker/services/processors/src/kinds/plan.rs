@@ -131,7 +131,7 @@ pub(crate) enum ResultForm {
     Window {
         has_plain_key: bool,
     },
-    /// The same key, and only the value.
+    /// The same key as in `Window`, with only the value and no bounds.
     Row {
         has_plain_key: bool,
     },

@@ -207,10 +207,10 @@ impl LoadedAggregator {
         Ok(self)
     }
 
-    /// The same with separate instances of its module. Blocks.
+    /// Gives the aggregator separate instances of its module, for a dry run. Blocks.
     ///
     /// # Errors
-    /// When one cannot be created.
+    /// When an instance cannot be created.
     pub(crate) fn for_dry_run(mut self, engine: &EngineHandle) -> Result<Self, ModuleLoadError> {
         if let Some((version, _)) = &mut self.version {
             *version = engine.dry_run_version(&**version)?;

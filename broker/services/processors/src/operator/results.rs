@@ -31,7 +31,7 @@ impl ResultForm {
         CallBatch { moment: calls.moment, sections }
     }
 
-    /// The same records for some of the rows, for a sink that gets them without steps.
+    /// Like [`records`](Self::records), for some of the rows and a sink that gets them without steps.
     pub(crate) fn row_records<'a>(&self, rows: impl ExactSizeIterator<Item = &'a Row> + Clone) -> Vec<Record> {
         match *self {
             Self::Window { has_plain_key } => sink_records(rows, has_plain_key),

@@ -127,7 +127,7 @@ impl Processors {
         }
     }
 
-    /// The same without waiting.
+    /// Ends all tasks like [`stop`](Self::stop), but does not wait for them.
     pub(crate) fn abort(&self) {
         self.close().iter().for_each(JoinHandle::abort);
     }

@@ -37,7 +37,7 @@ pub(crate) struct Answer {
     pub(crate) definition: Definition,
     /// The partitions that have findings. None if the coordinator has not answered.
     pub(crate) findings: Option<Arc<[(TopicPartition, Findings)]>>,
-    /// The same for the version of a materialized view. Other processors have none.
+    /// The note on the version of a materialized view. Other processors have none.
     pub(crate) note: Option<Arc<VersionNote>>,
 }
 

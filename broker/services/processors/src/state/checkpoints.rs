@@ -19,7 +19,7 @@ use crate::task_error::Halt;
 
 /// The time between two checkpoints that only remove garbage.
 pub(crate) const GARBAGE_INTERVAL: Duration = Duration::from_secs(1);
-/// The same if they must write changes too.
+/// The time between two checkpoints that remove garbage and must write changes too.
 const GARBAGE_INTERVAL_WITH_CHANGES: Duration = Duration::from_secs(60);
 /// A checkpoint may copy a page of the file for each key. This is the largest ratio of a page to a key's memory.
 const PAGE_TO_KEY_RATIO: u64 = 16;

@@ -36,7 +36,7 @@ const UNSAVED_LOG_DIVISOR: u64 = 4;
 const WORK_DIVISOR: u64 = 8;
 /// The memory of one changed window during an iteration: its plan, its row, and its old values.
 const ITERATION_WINDOW_BYTES: u64 = 700;
-/// With fewer windows, an iteration would spend most of its time on overhead.
+/// The minimum number of windows in an iteration. With fewer, it would spend most of its time on overhead.
 const ITERATION_WINDOWS_MIN: usize = 1_000;
 /// The cache of a state file needs only the upper pages of its tree. The operating system caches the others.
 const FILE_CACHE_BYTES_MAX: u64 = 16 << 20;

@@ -100,7 +100,7 @@ pub(crate) struct OperatorState {
     pub(crate) restored_bytes: u64,
     /// The end of the change log when the running sweep began.
     pub(crate) sweep_start: Option<Offset>,
-    /// The same for a sweep that has ended, until the log before it is deleted.
+    /// The `sweep_start` of a sweep that has ended, kept until the log before it is deleted.
     pub(crate) swept: Option<Offset>,
     /// Whether the operator has steps of a migration whose transaction is not committed. Only a restore reverts them.
     pub(crate) is_migrating: bool,

@@ -48,7 +48,7 @@ pub(crate) enum Purpose {
     Query(StateQuery),
     /// Tests whether this version of the aggregator can take them over.
     Takeover(Arc<ModuleVersionImage>),
-    /// The same for a stateful module, which gets this config together with the version.
+    /// Like `Takeover`, for a stateful module, which gets this config together with the version.
     TakeoverWithConfig(Arc<ModuleVersionImage>, String),
 }
 

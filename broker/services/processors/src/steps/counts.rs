@@ -75,7 +75,7 @@ impl Counts {
         self.add_located(judged, done, &|offset| (topic.clone(), partition, offset));
     }
 
-    /// The same for records that were not read. `locate` returns the place that a warning names for one of them.
+    /// Counts the outcomes of records that were not read. `locate` returns the place that a warning names for a record.
     pub(crate) fn add_located(
         &mut self,
         judged: &BatchOutcome,

@@ -88,7 +88,7 @@ struct Finding {
 pub(crate) enum WarningRule {
     /// The finding warns while it is recent, or concerns a large share of the records.
     Recent,
-    /// The same, but a few records are usual.
+    /// Like `Recent`, but a few affected records are normal.
     Many,
     /// The finding warns until a record passes the step with this index. Then the field is optional, not mistyped.
     NonePassed(usize),
@@ -354,7 +354,7 @@ impl Findings {
         counted.filter(|(.., count)| *count > 0)
     }
 
-    /// The same for the earlier versions, which have skipped the other rows that have left the group NULL.
+    /// The warning counts of earlier versions. These have skipped the other rows that have left the group NULL.
     fn earlier_counts(&self) -> impl Iterator<Item = (WarningCode, u64)> {
         let left = self.count_of(LEFT_NULL_GROUP).saturating_sub(self.count_of(NULL_GROUP));
         let counted = self.earlier.iter().map(move |(&code, &count)| {

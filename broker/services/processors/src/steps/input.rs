@@ -49,7 +49,7 @@ impl Input {
         run_for(who, CpuWork::Unpack, bytes, move || Self::unpack(&topic, &fetched, until, moment)).await
     }
 
-    /// The same on this thread.
+    /// Like [`new`](Self::new), but decompresses the records on the calling thread.
     pub(crate) fn unpack(topic: &TopicName, fetched: &Fetched, until: Option<Offset>, moment: Moment) -> Self {
         let mut input = Self {
             batch: CallBatch { moment, sections: Vec::new() },

@@ -27,7 +27,7 @@ pub(crate) struct BatchOutcome {
     pub(crate) skipped: Vec<Offset>,
     /// Why records are skipped, or probably misread.
     pub(super) flaws: BTreeMap<RecordFlawKind, RecordFlaw>,
-    /// The same for the steps of SQL, with their expressions that failed.
+    /// Why the SQL steps skip or probably misread records, with the expressions that failed.
     pub(super) faults: Vec<RecordFlaw>,
     /// A record for each expression that failed.
     pub(crate) failed_expressions: Vec<Offset>,
@@ -48,7 +48,7 @@ pub(super) enum RecordFlawKind {
     TimeRange,
     /// The filter at this step index drops the record because of the type of its field.
     Filter(usize),
-    /// The same for a record that passes without the field.
+    /// The filter at this step index passes the record although it lacks the field.
     Untested(usize),
     /// A field is not mapped. The indexes are those of the map and of its field.
     Unmapped(usize, usize),
@@ -86,14 +86,14 @@ pub(crate) struct InputRecord {
 pub(crate) struct Output {
     /// The offset of its input.
     pub(crate) offset: Offset,
-    /// The same as [`KeyedRecord::item_index`](levada_streams::KeyedRecord::item_index).
+    /// The output's index among those of its input, like [`item_index`](levada_streams::KeyedRecord::item_index).
     pub(crate) item_index: u32,
     /// The output's event time.
     pub(crate) timestamp: Timestamp,
     /// The timestamp of its input in the log.
     pub(crate) stored_at: Timestamp,
     pub(crate) record: Record,
-    /// The same with the stored bytes of the parts that were decoded and are unchanged, if it has any and a task may
+    /// `record` with the stored bytes of the parts that were decoded and are unchanged, if it has any and a task may
     /// write them. With the sink format `source`, its changed parts are encoded too.
     pub(crate) stored: Option<Box<Record>>,
     /// The topic's index in the [named outputs](levada_metadata::ProcessorSpec::named_outputs), or `None` for the sink.
@@ -206,7 +206,7 @@ impl BatchOutcome {
         self.flaws.entry(kind).or_insert_with(describe).offsets.push(offset);
     }
 
-    /// The same for a record that is skipped.
+    /// Marks a record as skipped, and notes its flaw.
     pub(super) fn skip(&mut self, kind: RecordFlawKind, offset: Offset, describe: impl FnOnce() -> RecordFlaw) {
         self.skipped.push(offset);
         self.note(kind, offset, describe);

@@ -159,7 +159,7 @@ impl Pipeline {
         Ok(ModuleVersions { steps, setups, user: user.clone(), engine: engine.clone(), decoder: None })
     }
 
-    /// The same versions, with the schemas that the records of a batch have.
+    /// Returns `versions` with the schemas that the records of a batch need.
     ///
     /// # Errors
     /// If this node may lack one of them, and cannot catch up.
@@ -246,8 +246,8 @@ impl Pipeline {
         Ok(None)
     }
 
-    /// The same for all records of a batch, which may have no section. None if the outputs have more than `bytes_max`
-    /// bytes.
+    /// Runs the steps on all records of a batch, which may have no section. None if the outputs have more than
+    /// `bytes_max` bytes.
     pub(crate) async fn run_all(
         self: &Arc<Self>,
         versions: &Arc<ModuleVersions>,
@@ -268,7 +268,7 @@ impl Pipeline {
         Ok(Some(all))
     }
 
-    /// The same as [`run`](Self::run) for a read, which then ends after these records.
+    /// Like [`run`](Self::run), for the input of a read. The read then ends after the records that were processed.
     pub(crate) async fn run_input(self: &Arc<Self>, versions: Arc<ModuleVersions>, mut input: Input) -> SteppedInput {
         if input.batch.sections.is_empty() {
             return SteppedInput { input, judged: Ok(BatchOutcome::default()), versions };

@@ -69,7 +69,7 @@ impl Output {
         Some(((topic, origin.partition, origin.offset), origin.stored_at))
     }
 
-    /// The same for an operator.
+    /// Like [`origin`](Self::origin), but returns the place in the borrowed form that an operator takes.
     pub(crate) fn origin_place(&self) -> Option<(RecordPlace<'_>, Timestamp)> {
         let OriginHeader { topic, partition, offset, stored_at, .. } = OriginHeader::decode(self.origin.as_ref()?)?;
         Some((RecordPlace { topic: str::from_utf8(topic).ok()?, partition, offset }, stored_at))

@@ -117,7 +117,7 @@ impl<E: FromModule + ?Sized> WithRules<E> {
     }
 }
 
-/// Without this cleanup, each change of the rules would leave idle instances in the host.
+/// Ends the module's instances. Otherwise each change of the rules would leave idle instances in the host.
 impl<E: FromModule + ?Sized> Drop for WithRules<E> {
     fn drop(&mut self) {
         self.version.end_instances(self.extension.config());

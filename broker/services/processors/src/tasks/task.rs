@@ -79,7 +79,7 @@ pub(crate) trait Work {
 pub(crate) enum Iteration {
     /// There may be more records.
     Done,
-    /// The same, but the task must commit first.
+    /// There may be more records, but the task must commit first.
     Commit,
     /// There were no records. The duration is the longest wait before the next iteration.
     Nothing(Option<Duration>),

@@ -32,8 +32,8 @@ type FoundRows = (FoundLocations, Option<Rank>);
 pub(super) struct KeyIndex {
     /// The entries in memory. If there is a file, these are only the ones that are later than the file's.
     pub(super) entries: Entries,
-    /// The same for its column. An index without a column lists the keys in other spellings here, each under the key
-    /// as SQL writes it.
+    /// The entries in memory for the indexed column. An index without a column lists the keys in other spellings here,
+    /// each under the key as SQL writes it.
     pub(super) candidates: Candidates,
     pub(super) minutes: Minutes,
     /// The replaced locations, which only the table of a mirror has.

@@ -108,8 +108,8 @@ impl LiveQuery {
         Ok(self.alarm.is_set())
     }
 
-    /// Also returns true if an open transaction hides a change of a membership. The outer version may have later
-    /// records.
+    /// Whether the memberships may have changed, or an open transaction hides a change of one. The outer version may
+    /// have later records.
     async fn may_have_lost_membership(&mut self) -> Result<bool, QueryCause> {
         // A record can appear right after the watchers have caught up, so the search begins at the ends before that.
         let mut starts = Vec::new();

@@ -1,4 +1,4 @@
-//! From the records of the last stage to `row` and `delete` lines: `LIMIT`, `caught_up` and `interval_ms`.
+//! Turns the records of the last stage into `row` and `delete` lines. Handles `LIMIT`, `caught_up` and `interval_ms`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -33,7 +33,7 @@ enum Phase {
     Rows,
     /// A table, before `caught_up`.
     CurrentRows,
-    /// The same for windows and ranks, which give their older rows too. Only the last one of each key is current.
+    /// Windows and ranks before `caught_up`. They give older rows too, and only the last one of each key is current.
     History,
     Changes,
 }

@@ -139,7 +139,7 @@ pub(super) enum Begin {
     Stream(StartPosition, Option<Timestamp>),
     /// Current rows of a table.
     CurrentRows,
-    /// The same, as soon as a join knows which keys it [looks up](Sources::look_up).
+    /// Current rows of a table, as soon as a join knows which keys it [looks up](Sources::look_up).
     LookedUpRows,
     /// All records of the table of a stream-table join.
     History,

@@ -96,7 +96,7 @@ enum Run {
 #[derive(Clone, Copy)]
 enum Origin {
     Stage(usize),
-    /// The same for the copies of a table, which a join reads before all else.
+    /// The copies of a table from this stage, which a join reads before all else.
     CopiesOfStage(usize),
     /// The records of the copies once more, for the merge by time.
     Copies,

@@ -385,7 +385,8 @@ fn keep_form_of_payload(stage: &mut Stage, old: &ProcessorSpec) {
     }
 }
 
-/// The same for `decodes_connect_types`. A state that was built without it can also have windows in the year 56000.
+/// Keeps `decodes_connect_types` off for a state that was built without it. New records would miss the keys of such a
+/// state, and it can have windows in the year 56000.
 fn keep_form_of_connect_types(stages: &mut [Stage], old: &[&ProcessorSpec]) {
     if old.iter().any(|spec| spec.has_state()) && !old.iter().any(|spec| decodes_connect_types(spec)) {
         for row in stages.iter_mut().flat_map(|stage| Arc::make_mut(&mut stage.document).source_rows_mut()) {

@@ -42,7 +42,7 @@ impl SqlWriteOptions {
         Ok(())
     }
 
-    /// The same for a statement that selects its rows. Only the plan shows that for a `DELETE`.
+    /// Checks the options for a statement that selects its rows. For a `DELETE`, only the plan shows whether it does.
     pub(crate) fn check_selecting(&self, statement: &Statement, has_later_change: bool) -> Result<(), SqlError> {
         // If it selects no row, it leaves no key. Its retry would then delete the rows of a later `INSERT`.
         if self.once.is_key() && has_later_change {

@@ -102,7 +102,7 @@ impl BatchBuf {
         put(&mut self.bytes, CRC_AT, self.header.crc.to_be_bytes());
     }
 
-    /// The same batch without a producer. It must not be transactional.
+    /// Returns this batch without a producer. The batch must not be transactional.
     #[must_use]
     pub fn without_producer(self) -> Self {
         let producer_epoch = ProducerEpoch(NONE.into());

@@ -115,7 +115,7 @@ impl Batch {
         (header.record_count == 0 && skipped > 0).then(|| cover(from, delta, header.leader_epoch, header.is_lost()))
     }
 
-    /// The same records, as if no producer and no transaction had written them. Of a marker, and of a batch that
+    /// Returns these records as if no producer and no transaction had written them. Of a marker, and of a batch that
     /// `is_aborted`, only a cover is left.
     #[must_use]
     pub fn without_producer(&self, is_aborted: bool) -> Self {

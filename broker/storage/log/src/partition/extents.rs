@@ -136,7 +136,7 @@ impl LogReader {
         Ok(start)
     }
 
-    /// As [`retention_start`](Self::retention_start), for records that have no copy elsewhere. A segment can be much
+    /// Like [`retention_start`](Self::retention_start), for records that have no copy elsewhere. A segment can be much
     /// larger than the size limit, so its removal could take even the newest records. If less than half of the limit
     /// would be left, the log start moves into that segment instead, and its file stays until enough records follow.
     ///

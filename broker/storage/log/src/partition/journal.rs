@@ -145,7 +145,7 @@ impl Journal {
         self.empty_if(&|writer| writer.is_full || !writer.logs.is_empty())
     }
 
-    /// As [`empty`](Self::empty), if it takes no more entries.
+    /// Calls [`empty`](Self::empty) if the journal takes no more entries.
     ///
     /// # Errors
     /// As [`empty`](Self::empty).
@@ -153,8 +153,8 @@ impl Journal {
         self.empty_if(&|writer| writer.is_full)
     }
 
-    /// As [`empty`](Self::empty), and durably overwrites all void entries. Then the file has no copy of a removed
-    /// record. Appends continue meanwhile.
+    /// Like [`empty`](Self::empty), but also durably overwrites all void entries. Then the file has no copy of a
+    /// removed record. Appends continue meanwhile.
     ///
     /// # Errors
     /// As [`empty`](Self::empty).

@@ -52,8 +52,8 @@ impl LogReader {
         self.read_batches(from, max_bytes, bound, |header| header.record_count > 0)
     }
 
-    /// As [`read`](Self::read), with the aborted transactions of what was read. The bound must not be beyond the last
-    /// stable offset. Records of aborted transactions are in the chunk: leave them out, or return the list with it.
+    /// Like [`read`](Self::read), but also lists the aborted transactions of the chunk. The bound must not be beyond
+    /// the last stable offset. The chunk includes aborted records: leave them out, or return the list with it.
     ///
     /// # Errors
     /// As [`read`](Self::read).
@@ -186,8 +186,8 @@ impl LogReader {
         self.first_record_since(time, bound, |_, _| Ok(true))
     }
 
-    /// As [`offset_for_time`](Self::offset_for_time), of records that were not aborted. The bound must not be beyond
-    /// the last stable offset.
+    /// Like [`offset_for_time`](Self::offset_for_time), but skips aborted records. The bound must not be beyond the
+    /// last stable offset.
     ///
     /// # Errors
     /// As [`offset_for_time`](Self::offset_for_time).

@@ -53,8 +53,8 @@ pub struct Marks {
     /// The last stable offset of what is written: the first offset of the earliest transaction that is open, else
     /// `log_end`; never below `log_start`. For a high watermark of `log_end` (`page-cache` topics).
     pub last_stable: Offset,
-    /// The same of what is durable: a marker that a power cut could take back ends nothing. At most `durable_end`; for
-    /// a high watermark of `durable_end` (`fsync` topics).
+    /// The last stable offset of what is durable: a marker that a power cut could take back ends nothing. At most
+    /// `durable_end`; for a high watermark of `durable_end` (`fsync` topics).
     pub durable_stable: Offset,
 }
 

@@ -112,7 +112,7 @@ impl PartitionLog {
         Self::open_planted(storage, dir, identity, options, now, trust_clean_marker, PlantedFaults::default())
     }
 
-    /// As [`open`](Self::open), with mistakes that a test must find.
+    /// Like [`open`](Self::open), but plants bugs that a test must find.
     ///
     /// # Errors
     /// As [`open`](Self::open).

@@ -41,7 +41,7 @@ impl HeldStorage {
         }
     }
 
-    /// The same file as a directory and a path in it. The kernel finds that faster, and a start opens thousands of
+    /// Splits a path into a directory and a path in it. The kernel resolves that faster, and a start opens thousands of
     /// files.
     fn split<'a>(&'a self, path: &'a Path) -> (BorrowedFd<'a>, &'a Path) {
         match (&self.held, path.strip_prefix(&self.path)) {

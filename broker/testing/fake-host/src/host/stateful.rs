@@ -41,7 +41,7 @@ pub fn stateful_module(mut more: Value, create: impl Fn(&Value) -> Arc<dyn State
     module(&["stateful"], more)
 }
 
-/// The same for a function of the config and one event. A migration keeps the states.
+/// Like [`stateful_module`], for a function of the config and one event. A migration keeps the states.
 pub fn stateful_fn(
     more: Value,
     handle: impl Fn(&Value, &Event<'_>) -> Result<Reaction, ModuleCallError> + Send + Sync + 'static,

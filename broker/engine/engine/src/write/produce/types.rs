@@ -67,7 +67,7 @@ pub struct ProduceRecord {
 /// Records to store. If one is wrong, none is stored.
 #[derive(Clone, Debug, Default)]
 pub struct ProduceRequest {
-    /// At least one record.
+    /// The records to store. There must be at least one.
     pub records: Vec<ProduceRecord>,
     /// When to return.
     pub acks: Acks,
@@ -80,7 +80,7 @@ pub struct ProduceRequest {
     /// The partition for records with neither key nor partition: the one of the client's previous records. Ignored if
     /// the topic has no such partition, or a module as partitioner.
     pub keyless_to: Option<PartitionIndex>,
-    /// The same flag as [`NewAppend::waits_for_next`](levada_partition::NewAppend::waits_for_next).
+    /// Whether to wait briefly to share an fsync. See [`waits_for_next`](levada_partition::NewAppend::waits_for_next).
     pub waits_for_next: bool,
     /// Whether invalid records are reported before a reused key. The earlier attempt may have had only the valid
     /// records, with another digest.

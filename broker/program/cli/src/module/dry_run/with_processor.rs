@@ -158,7 +158,7 @@ fn without_version(module: &str) -> &str {
     module.split_once('@').map_or(module, |(name, _)| name)
 }
 
-/// The same document with this version of a module, and without the options of a dry run.
+/// Returns the document pinned to this version of a module, and without the options of a dry run.
 fn pinned(document: &ProcessorDocument, name: &str, version: u32) -> serde_json::Result<Box<RawValue>> {
     let mut pinned = ProcessorDocument { from: None, max_records: None, until: None, rules: None, ..document.clone() };
     for used in module_uses(&mut pinned).into_iter().filter(|used| used.module == name) {

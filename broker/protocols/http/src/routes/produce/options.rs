@@ -74,7 +74,7 @@ impl Endpoint {
         self.check_except(headers, |_| false)
     }
 
-    /// The same for a request in which some of these headers are data, and no options.
+    /// Like [`check`](Self::check), but skips the headers that are data in this request, and not options.
     pub(crate) fn check_except(
         self,
         headers: &HeaderMap,
@@ -170,7 +170,7 @@ pub(crate) fn acks_in_foreign_query(query: &str) -> Acks {
     engine_acks(word.unwrap_or_default())
 }
 
-/// The same for REST Proxy, which also accepts Kafka's numbers. Kafka's `-1` is the default, `all`.
+/// Reads `acks` from a query of REST Proxy, which also accepts Kafka's numbers. Kafka's `-1` is the default, `all`.
 pub(crate) fn acks_in_proxy_query(query: &str) -> Acks {
     match query.split('&').find_map(|pair| pair.strip_prefix("acks=")) {
         Some("1") => Acks::Leader,

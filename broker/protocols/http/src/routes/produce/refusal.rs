@@ -47,7 +47,7 @@ pub(super) fn partial<'a>(failed: impl Iterator<Item = &'a Problem> + Clone, cou
     Some(partial_by(cause, failed.count(), count))
 }
 
-/// The same if `failed` records have failed, and `cause` is the problem that matters most.
+/// The problem of a request in which `failed` of `count` records have failed. `cause` is the one that matters most.
 pub(super) fn partial_by(cause: &Problem, failed: usize, count: usize) -> Problem {
     let mut detail = format!("{failed} of {count} records failed: {}", cause.detail);
     if cause.retryable {

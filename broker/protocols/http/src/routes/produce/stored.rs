@@ -32,7 +32,7 @@ pub(crate) struct StoreReport {
     failed: usize,
     /// The first problem of each kind among the invalid records.
     pub(crate) causes: Vec<Problem>,
-    /// The same among the failed records.
+    /// The first problem of each kind among the failed records.
     failures: Vec<Problem>,
 }
 

@@ -60,7 +60,7 @@ pub(super) fn json(mut reads: Vec<Fetched>, form: ValueForm, rest: &str) -> Resu
     list(reads.iter_mut().map(|read| RecordsToWrite::new(None, read)).collect(), &gaps, form, rest)
 }
 
-/// The same with records of several topics: each contains its topic.
+/// Like [`json`], for records of several topics: each record names its topic.
 pub(crate) fn group_json(mut parts: Vec<GroupPart>, form: ValueForm, rest: &str) -> Result<Response, Problem> {
     let gaps: Vec<GroupGap> = parts
         .iter()

@@ -12,7 +12,7 @@ use crate::state::EngineCall;
 
 /// Confluent's code for an invalid config.
 const INVALID_CONFIG: u32 = 42203;
-/// The same for an invalid mode.
+/// Confluent's code for an invalid mode.
 const INVALID_MODE: u32 = 42204;
 
 /// Describe the schema registry's global config, such as the compatibility level

@@ -264,7 +264,7 @@ async fn store(
     Ok(response)
 }
 
-/// The same body gives other records with another format, or with another partition in the path.
+/// Hashes a body with its format and the partition in the path, because both change which records the body gives.
 fn digest(body: &[u8], format: ProxyFormat, partition: Option<PartitionIndex>) -> [u8; 32] {
     let head = serde_json::to_vec(&(format, partition.map(|partition| partition.0))).expect("it is plain data");
     Sha256::new_with_prefix(head).chain_update(body).finalize().into()

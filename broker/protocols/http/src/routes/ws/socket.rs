@@ -32,7 +32,7 @@ use transport::Transport;
 
 /// Bytes that are read at a time, and kept for an idle socket.
 const READ_BUFFER_BYTES: usize = 8 << 10;
-/// The same for a socket that has queries and has not produced. A node has many of them, and they send little.
+/// The read buffer of a socket that has queries and has not produced. A node has many of them, and they send little.
 const QUERY_READ_BUFFER_BYTES: usize = 1 << 10;
 /// Largest frame that is sent: usually one piece of records, which ends with the record that fills it.
 const FRAME_BYTES: usize = PIECE_BYTES + PIECE_BYTES / 4;

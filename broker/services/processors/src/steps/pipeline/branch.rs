@@ -31,7 +31,7 @@ pub(super) enum Stage {
     Module(ModuleStep),
     /// Steps of SQL.
     Rows(Box<RowProgram>),
-    /// The same before an operator.
+    /// Steps of SQL that come before an operator.
     Keyed(Box<RowProgram>, Keying),
     /// A module's result becomes a column.
     Call(ModuleStep, Box<RowCall>),

@@ -55,7 +55,7 @@ impl Pipeline {
         Self::of_results(document, columns, operator.steps)
     }
 
-    /// For the records of a source. Without state, the outputs are the records for the sink. Otherwise they have a
+    /// Builds the pipeline for a source. Without state, the outputs are the records for the sink. Otherwise they have a
     /// group and a role.
     ///
     /// # Errors
@@ -68,8 +68,8 @@ impl Pipeline {
         }
     }
 
-    /// The same for a task or its dry run. Its outputs keep the [stored bytes](crate::steps::outcome::Output::stored)
-    /// that the task may write.
+    /// Builds the pipeline for a task or its dry run. Its outputs keep the [stored
+    /// bytes](crate::steps::outcome::Output::stored) that the task may write.
     pub(crate) fn for_task(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let mut pipeline = Self::new(spec, topic)?;
         if let Some(decoding) = &mut pipeline.decoding {
@@ -78,7 +78,7 @@ impl Pipeline {
         Ok(pipeline)
     }
 
-    /// For regrouped records, which have passed the steps.
+    /// Builds the pipeline for repartitioned records, which have already passed the steps.
     ///
     /// # Errors
     /// When a pointer is invalid.
@@ -171,7 +171,7 @@ impl Builder {
         Ok(builders)
     }
 
-    /// The same for a document without inputs.
+    /// Returns the builder for a source topic of a definition without inputs.
     fn of_source(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let scan = Scan::of_source(spec, topic)?;
         let is_table = properties_of(spec).is_some_and(|properties| properties.results == ResultMeaning::Changes);

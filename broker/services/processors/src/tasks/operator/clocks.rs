@@ -44,7 +44,7 @@ impl OperatorTask {
         Ok(())
     }
 
-    /// The same behind a regroup task, after a batch is done.
+    /// Follows the wall clock behind a repartition task: after a batch, stream time jumps to its last time record.
     pub(super) async fn follow_time_records(&self, batch: &Batch) {
         let has_time_records = batch.input.batch.record_count() > batch.outputs.len() + batch.judged.releases.len();
         if self.wall_clock.is_none()

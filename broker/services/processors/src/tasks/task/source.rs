@@ -42,7 +42,7 @@ pub(crate) struct Source {
     pub(crate) is_whole: bool,
     /// The page times of all sources of the definition, as of the last batch.
     pub(crate) page_times: PageTimes,
-    /// The same value as in the counts, which lack it below feature level 18.
+    /// The end of the source's expired tombstones. The counts have it too, but only from feature level 18 on.
     tombstones_end: Offset,
     pub(super) bisection: Bisection,
     pub(super) ahead: Option<ReadAhead>,

@@ -29,7 +29,7 @@ use crate::service::QueryService;
 
 /// The records that are read and not merged yet take at most about this part (1/N) of a query's memory.
 const READ_PART: usize = 8;
-/// The same for the state of a stage that holds stream time back during its history.
+/// The state of a stage that holds stream time back during its history takes at most about 1/N of a query's memory.
 const HELD_PART: usize = 3;
 
 impl Stages {

@@ -107,8 +107,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// The same for the materialized views that keep their texts, and get other rows from a replaced function or plain
-    /// view. `after` has the effects of all steps.
+    /// Like [`follow_views`](Self::follow_views), for the materialized views that keep their texts, and get other rows
+    /// from a replaced function or plain view. `after` has the effects of all steps.
     pub(super) fn follow_used_definitions(&mut self, steps: &mut [Step], after: &Image) {
         let real = self.real;
         if !real.image.nodes.has(Feature::RowStarts) {

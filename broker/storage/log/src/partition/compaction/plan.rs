@@ -84,7 +84,7 @@ impl Cleanable {
         self.segments.last().map(|segment| segment.next_offset())
     }
 
-    /// The same for callers outside of the log.
+    /// Summarizes this plan as a [`CompactionState`], for callers outside of the log.
     pub(super) fn summary(&self, state: &State) -> CompactionState {
         let segments = state.segments();
         let active = segments.last().expect("a log has a segment").base_offset();

@@ -15,7 +15,7 @@ use crate::partition::walk::{BatchBoundary, Step, Walk};
 use crate::producers::Producers;
 use crate::{Batch, File, StorageError};
 
-/// With less free space, a recovery frees the zeros that were written ahead. The start itself may need that space.
+/// A recovery frees the preallocated zeros if less than this is free. The start itself may need that space.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// Where the scan ended, in the last segment that stays.

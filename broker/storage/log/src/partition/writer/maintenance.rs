@@ -122,7 +122,7 @@ impl PartitionLog {
         self.remove_below(before).map(|_| self.state.log_start())
     }
 
-    /// As [`truncate_front`](Self::truncate_front), and returns what was removed.
+    /// Like [`truncate_front`](Self::truncate_front), but returns what was removed.
     ///
     /// # Errors
     /// As [`truncate_front`](Self::truncate_front).
