@@ -185,7 +185,7 @@ impl<S> Reaction<S> {
         self
     }
 
-    /// The same for one of the processor's `outputs`.
+    /// Like [`emit`](Self::emit), but adds the record for one of the processor's `outputs`.
     pub fn emit_to(mut self, output: impl Into<String>, record: Emitted) -> Self {
         self.emit.push((Some(output.into()), record));
         self

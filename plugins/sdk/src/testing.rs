@@ -180,7 +180,7 @@ pub fn aggregate<M: Aggregator>(module: &M, key: &str, records: &[TestRecord]) -
     aggregate_in(module, key, None, records)
 }
 
-/// The same as [`aggregate`], for the records of one window.
+/// Like [`aggregate`], for the records of one window.
 ///
 /// # Panics
 /// When a call fails.

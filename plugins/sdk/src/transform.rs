@@ -93,7 +93,7 @@ impl Emitted {
         Self { value: Source::Given(Some(value.into())), ..self }
     }
 
-    /// With this value, written as JSON.
+    /// Sets the value to the JSON form of `value`.
     ///
     /// # Panics
     /// When the value has no JSON form, such as a map with keys that are not text.

@@ -98,7 +98,7 @@ impl SqlError {
         self.span.position(text)
     }
 
-    /// The same error at another place, for one that was found in a stored text.
+    /// Moves this error to another span, for an error that was found in a stored text.
     #[must_use]
     pub fn at(self, span: Span) -> Self {
         Self { span, ..self }

@@ -66,7 +66,7 @@ impl Scaled {
         Some(Self { mantissa: self.mantissa_at(exponent)?.checked_add(other.mantissa_at(exponent)?)?, exponent })
     }
 
-    /// The same number without zeros at the end of the mantissa, so that equal numbers have equal fields.
+    /// Removes the trailing zeros of the mantissa, so that equal numbers have equal fields.
     #[inline]
     pub(crate) fn trimmed(self) -> Self {
         let Self { mut mantissa, mut exponent } = self;

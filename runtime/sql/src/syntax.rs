@@ -1,4 +1,4 @@
-//! From text to trees, and back. Not here: what names mean, and whether types fit.
+//! Parses SQL text into trees, and prints them. Not here: what names mean, and whether types fit.
 //!
 //! No tree is deeper than [`SQL_DEPTH_MAX`](crate::limits::SQL_DEPTH_MAX), so all code may walk one by recursion. A
 //! printed tree parses to the same tree, so documents store expressions as text.

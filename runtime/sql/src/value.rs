@@ -128,7 +128,7 @@ impl<'a> Value<'a> {
         matches!(self, Self::Json(text) if text.starts_with('"'))
     }
 
-    /// The same value, without an allocation.
+    /// Borrows this value, without an allocation.
     #[inline]
     pub fn borrowed(&self) -> Value<'_> {
         match self {
@@ -142,7 +142,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The same value, independent of its record.
+    /// Converts this value into an owned one, independent of its record.
     pub fn into_owned(self) -> Value<'static> {
         match self {
             Self::Null => Value::Null,

@@ -69,7 +69,7 @@ impl PagedFile {
         Ok(file)
     }
 
-    /// As [`create`](Self::create), but the file is never synced, and dropping it removes it, which blocks.
+    /// Like [`create`](Self::create), but the file is never synced, and dropping it removes it, which blocks.
     ///
     /// # Errors
     /// If the file cannot be written.

@@ -73,7 +73,7 @@ pub(crate) struct Store {
     part_count: usize,
     /// The bytes of all keys and accumulators.
     content_bytes: usize,
-    /// The same at the last commit, without the accumulators that have changed since.
+    /// The value of `content_bytes` at the last commit, without the accumulators that have changed since.
     unchanged_bytes: usize,
     /// The bytes of the accumulators in `before_commit`.
     old_bytes: usize,
@@ -123,7 +123,7 @@ impl Store {
         self.parts_from(Bounds::first_with_end(end))
     }
 
-    /// The same from some bounds on.
+    /// Like [`ending_from`](Self::ending_from), but starts at the bounds `first`.
     pub(crate) fn parts_from(&self, first: Bounds) -> impl Iterator<Item = (Bounds, Slot)> {
         self.by_end.parts_from(first)
     }

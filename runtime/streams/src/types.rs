@@ -202,7 +202,7 @@ pub enum Role<'a> {
     Row,
     /// An old row, for an aggregate that subtracts. Its group gives the new value, or a tombstone if it is empty.
     Removed,
-    /// The same if the next record of the group is its new row. Only that record gives a value.
+    /// Like `Removed`, but the next record of the group is its new row. Only that record gives a value.
     Replaced,
     /// A new row that an aggregate or a rank over a table has failed to add. The operator will not subtract it. An
     /// aggregate gives the value of its group, which a [`Replaced`](Self::Replaced) row may have changed.
@@ -230,7 +230,7 @@ pub struct Outcome {
     pub used: usize,
     /// The rows of an aggregate. Their order does not depend on where batches or commits end.
     pub rows: Vec<Row>,
-    /// The same of a join or a table.
+    /// The pairs of a join or a table. Their order does not depend on where batches or commits end.
     pub pairs: Pairs,
     /// The records of a stateful module. For each key, they do not depend on where batches or commits end.
     pub emitted: Vec<Emission>,

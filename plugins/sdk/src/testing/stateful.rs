@@ -51,7 +51,7 @@ impl<'a, M: Stateful> TestKey<'a, M> {
         returned(self.try_record(TOPIC, record))
     }
 
-    /// The same for a record of any source.
+    /// Like [`record`](Self::record), for a record of any source.
     ///
     /// # Errors
     /// When the event fails; it changes nothing then.
@@ -93,7 +93,7 @@ impl<'a, M: Stateful> TestKey<'a, M> {
 }
 
 impl TestOutput {
-    /// Its value as JSON; null for a tombstone.
+    /// The record's value as JSON; null for a tombstone.
     ///
     /// # Panics
     /// When the value is not JSON.

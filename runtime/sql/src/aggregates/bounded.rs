@@ -34,7 +34,7 @@ impl AggregatePlan {
 }
 
 impl SqlAggregator {
-    /// As [`add`](Self::add), for the columns of a [`GroupRow`](crate::GroupRow).
+    /// Like [`add`](Self::add), for the columns of a [`GroupRow`](crate::GroupRow).
     ///
     /// # Errors
     /// Beyond a limit.

@@ -28,7 +28,7 @@ pub(super) struct ModuleCall {
 pub(super) struct CalledModules(pub(super) Vec<Arc<dyn Aggregator>>);
 
 impl ModuleCall {
-    /// The same records, whose values are the argument as JSON. Several arguments are an array.
+    /// Returns the batch with each record's value replaced by the argument as JSON. Several arguments are an array.
     pub(super) fn batch(
         &self,
         batch: &CallBatch,

@@ -136,7 +136,7 @@ impl KeyLayout {
         (likely != own && !self.is_windowed && (is_misread || !self.fits(key))).then_some(likely)
     }
 
-    /// The same as [`write`](Self::write) for a row of a stream, which has no key if all its key columns are NULL.
+    /// Like [`write`](Self::write), for a row of a stream, which has no key if all its key columns are NULL.
     pub(crate) fn write_unless_null(&self, values: &[Value<'_>], out: &mut Vec<u8>) -> bool {
         !values.iter().all(Value::is_null) && self.write(values, out)
     }

@@ -1,5 +1,4 @@
-//! From a whole query to its tree of relations and its stages, for each kind of query. Not here: their sinks, and what
-//! `WITH` sets.
+//! Plans each kind of query: builds its tree of relations and its stages. Not here: their sinks, and what `WITH` sets.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

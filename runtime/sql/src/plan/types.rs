@@ -198,7 +198,7 @@ pub struct NewSchema {
     pub kind: SchemaType,
     /// The name of its type.
     pub full_name: String,
-    /// The same flag as in a [`NamedSchema`](super::NamedSchema).
+    /// Whether the schema has Kafka Connect's types for dates and times, as in a [`NamedSchema`](super::NamedSchema).
     pub has_connect_types: bool,
     /// The type of its values.
     pub sql_type: Type,

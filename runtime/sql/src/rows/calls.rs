@@ -30,7 +30,7 @@ pub struct RowCall {
 }
 
 impl RowCall {
-    /// For the step with this index, after rows with these columns.
+    /// Compiles the call of the step with this index, whose input rows have these columns.
     ///
     /// # Errors
     /// If its SQL is invalid for the columns.

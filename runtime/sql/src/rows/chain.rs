@@ -91,7 +91,7 @@ impl Columns {
         Self { is_table: self.is_table, key: self.key.clone(), ..Self::open() }
     }
 
-    /// The same rows, taken as a table or as a stream.
+    /// Sets whether these rows are a table or a stream.
     #[must_use]
     pub fn of_kind(self, is_table: bool) -> Self {
         Self { is_table, ..self }
@@ -157,14 +157,14 @@ impl RowChain {
         Ok(chain)
     }
 
-    /// The same chain for rows that only a sink with a schema gets. They keep what their record has beyond the types of
-    /// the columns.
+    /// Marks this chain's rows as going only to a sink with a schema. They keep what their record has beyond the types
+    /// of the columns.
     #[must_use]
     pub fn writing_whole_rows(self) -> Self {
         Self { writes_whole_rows: true, ..self }
     }
 
-    /// The same chain for a source whose records are [whole rows](Self::writing_whole_rows).
+    /// Marks this chain as reading a source whose records are [whole rows](Self::writing_whole_rows).
     #[must_use]
     pub fn reading_whole_rows(self) -> Self {
         Self { has_non_finite: true, cut_parts: Some(HashMap::new()), ..self }

@@ -31,7 +31,7 @@ impl RowChain {
         Ok(self.into_objects(KeyEnd::Unchanged, GroupEnd::Slots(slots)))
     }
 
-    /// The same for the partitions of a rank or of `OVER`.
+    /// Like [`into_groups`](Self::into_groups), for the partitions of a rank or of `OVER`.
     ///
     /// # Errors
     /// If a column does not exist.

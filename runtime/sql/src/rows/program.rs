@@ -167,7 +167,7 @@ pub(super) enum GroupEnd {
 }
 
 impl Load {
-    /// The same place, read as another type.
+    /// Returns a load of the same place that reads it as another type.
     pub(super) fn with_type(&self, ty: Type) -> Self {
         Self {
             source: self.source.clone(),

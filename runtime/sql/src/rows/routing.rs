@@ -126,7 +126,7 @@ impl RoutingTerm {
         Some(parse_expression(&only.text).ok()?.as_column()?.text.clone())
     }
 
-    /// The same condition on a column of another source. None if that column has another type.
+    /// Moves this condition to a column of another source. None if that column has another type.
     pub(crate) fn moved_to(&self, row: &ProcessorRow, name: Name) -> Option<Self> {
         let [own] = &self.column.0[..] else { return None };
         let Purpose::Equality(conversion) = &own.purpose else { return None };
@@ -397,7 +397,7 @@ fn needs_value(program: &RowProgram) -> bool {
     })
 }
 
-/// The same records with empty values, because a stream skips a tombstone before it reads the key. None if one is
+/// Copies the batch with empty values, because a stream skips a tombstone before it reads the key. None if one is
 /// malformed.
 fn without_values(batch: &CallBatch) -> Option<CallBatch> {
     let mut sections = Vec::new();

@@ -8,7 +8,7 @@ use super::tree::{Expr, ExprKind};
 const JOIN_KEY: &str = "join key";
 
 impl Expr {
-    /// The same constant with a tag that the text of a document keeps. `IN` compares a list of these as a join does.
+    /// Gives this constant a tag that the text of a definition keeps. `IN` compares a list of these as a join does.
     pub(crate) fn into_join_key(self) -> Self {
         let name = Name::exact(JOIN_KEY);
         let tagged = self.wrapped_in(|key| ExprKind::Struct(vec![(name.clone(), key)]));

@@ -34,7 +34,7 @@ pub fn parse_request(text: &str) -> Result<Vec<Statement>, SqlError> {
     Ok(statements)
 }
 
-/// For a client's text that is stored as a whole: the query of a ticket, or the file of a project.
+/// Checks a client's text that is stored as a whole: the query of a ticket, or the file of a project.
 ///
 /// # Errors
 /// If it has one of PostgreSQL's operators that begin with `#`.

@@ -83,7 +83,7 @@ impl Statement {
         }
     }
 
-    /// The same statement, with `OR REPLACE` if it is a `CREATE`.
+    /// Adds `OR REPLACE` to this statement if it is a `CREATE`.
     #[must_use]
     pub fn replacing(mut self) -> Self {
         match &mut self.kind {

@@ -51,7 +51,7 @@ pub(crate) enum StatementKind {
         key: Vec<Name>,
         /// The columns after `SET`. `DO NOTHING` has none.
         assigned: Vec<Name>,
-        /// The same query as for `UPDATE`. The planner adds the source `excluded`.
+        /// A query like that of an `UPDATE`. The planner adds the source `excluded`.
         query: Box<Query>,
     },
     InsertQuery {

@@ -127,7 +127,7 @@ impl Relation {
         Self { operation: Operation::Union { time: None }, inputs, columns, shape: Shape::of_kind(kind) }
     }
 
-    /// The same rows without their key, each with the time in this column. `kind` is the one that they had.
+    /// Returns these rows without their key, each with the time in this column. `kind` is the one that they had.
     pub(in crate::plan) fn with_time(self, column: String, kind: Kind) -> Self {
         Self { operation: Operation::Union { time: Some(column) }, ..Self::union(vec![self], kind.without_key()) }
     }

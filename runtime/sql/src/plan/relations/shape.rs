@@ -110,17 +110,17 @@ impl Shape {
         matches!(self.kind, Kind::Growing | Kind::Table)
     }
 
-    /// The same rows after a select list.
+    /// The shape of these rows after a select list.
     pub(in crate::plan) fn project(&self, outputs: &Outputs) -> Self {
         self.map(&mut |values| outputs.columns_with(values))
     }
 
-    /// The same rows without these values as their key, their window or their time.
+    /// The shape of these rows without the `removed` values as their key, their window or their time.
     pub(in crate::plan) fn without_values(&self, removed: &[Expr]) -> Self {
         self.map(&mut |values| values.iter().filter(|value| !has_value(removed, value)).cloned().collect())
     }
 
-    /// The same rows for the query that has them as its source with this index. Each value is a column of that source.
+    /// The shape of these rows as the source of a query, at this index. Each value is a column of that source.
     pub(in crate::plan) fn resolve(&self, source: usize, names: &mut Names<'_>) -> Self {
         let mut shape = self.map(&mut |values| {
             let columns =

@@ -278,7 +278,7 @@ impl<'a> Stages<'a> {
         self.end(draft, None)
     }
 
-    /// The same draft if it has no state. Otherwise it ends, and a new one reads its rows as `row` says.
+    /// Returns a stateless draft as it is. Otherwise ends it, and begins a new one that reads its rows as `row` says.
     fn without_state(&mut self, draft: Draft, row: Option<ProcessorRow>) -> Result<Draft, SqlError> {
         if draft.has_state() { self.end(draft, row) } else { Ok(draft) }
     }

@@ -74,8 +74,8 @@ impl TicketValues {
         values
     }
 
-    /// The same rows. It stops as soon as it has [noted a table](Planner::note_selected_table), because that outdates
-    /// the tree.
+    /// Rewrites `result` so that each source tests the ticket's terms first. It stops as soon as it has [noted a
+    /// table](Planner::note_selected_table), because that outdates the tree.
     pub(in crate::plan) fn select_first(&self, result: &Relation, planner: &Planner<'_>) -> Result<Selected, SqlError> {
         let sources = planner.sources.borrow().clone();
         let known_tables = planner.selected_tables.borrow().len();

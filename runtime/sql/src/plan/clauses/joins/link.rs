@@ -259,7 +259,7 @@ impl Link {
         Ok(self)
     }
 
-    /// The same join with the `WITHIN` that its conditions imply. If they imply none, it returns `error`.
+    /// Gives this join the `WITHIN` that its conditions imply. If they imply none, it returns `error`.
     fn with_span(mut self, later: &[Expr], error: SqlError, names: &Names<'_>) -> Result<Self, SqlError> {
         if self.clause.within_ms.is_some() || self.sides.iter().any(|side| side.shape.kind == Kind::Table) {
             return Err(error);

@@ -329,7 +329,7 @@ impl Select<'_> {
         Err(SqlError::invalid(query.span, detail))
     }
 
-    /// The same as [`join_once`](Self::join_once) for a query that continues.
+    /// Like [`join_once`](Self::join_once), for a continuous query.
     fn join_members(
         &mut self,
         rows: Relation,
@@ -416,7 +416,7 @@ impl Select<'_> {
         top.select(Vec::new(), column, &names)
     }
 
-    /// The same rows with only this column.
+    /// Projects `rows` to a single column with this name and value.
     fn with_column(&self, rows: Relation, name: &str, value: Expr) -> Result<Relation, SqlError> {
         let names = Names::of_columns(&rows.columns, self.names.planner);
         let mut outputs = Outputs::default();

@@ -65,7 +65,7 @@ pub(super) const PATTERN: Roles = 1 << 31;
 pub(super) const GREEDY: Roles = 1 << 32;
 /// A string literal without a backslash.
 pub(super) const UNESCAPED: Roles = 1 << 33;
-/// As a `DOUBLE`, it has all the bits of PostgreSQL's number. A mean or a logarithm can differ in the last ones.
+/// A value whose `DOUBLE` has all the bits of PostgreSQL's number. A mean or a logarithm can differ in the last ones.
 pub(super) const EXACT: Roles = 1 << 34;
 /// An `integer`, but no negative literal. In Levada's own queries, such a literal counts from the end.
 pub(super) const POSITION: Roles = 1 << 35;
