@@ -9,7 +9,7 @@ use std::{env, fs};
 
 /// Relative to this package, in which cargo runs the script.
 const ROOT: &str = "../../..";
-/// As many digits as the names of releases have.
+/// The number of digits, as in the names of releases.
 const DIGITS: usize = 8;
 /// Keeps one copy of functions that have the same machine code, such as a generic function in several crates. GNU ld
 /// lacks this option.

@@ -52,7 +52,7 @@ struct Load {
     title: &'static str,
     max_records: u64,
     millions: u64,
-    /// With it the queue is ordered. So many of the first records have the key of the stuck one.
+    /// If set, the queue is ordered, and this many of the first records have the key of the stuck one.
     blocked: Option<u64>,
 }
 

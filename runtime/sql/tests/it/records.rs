@@ -36,7 +36,7 @@ pub(crate) fn record(key: Option<&[u8]>, value: Option<&[u8]>) -> Record {
     Record { key: key.map(Bytes::copy_from_slice), value: value.map(Bytes::copy_from_slice), headers: Vec::new() }
 }
 
-/// In partition 3, with offsets from 0 and timestamps from 1,000.
+/// A batch in partition 3, with offsets from 0 and timestamps from 1,000.
 pub(crate) fn batch_of(records: Vec<Record>) -> CallBatch {
     let records: Vec<_> =
         (0..).zip(records).map(|(at, record)| (Offset(at), Timestamp(1_000 + at as i64), record)).collect();

@@ -47,7 +47,7 @@ fn a_write_that_a_killed_process_has_not_synced_survives_a_later_power_cut() {
     }
 }
 
-/// Also checks that the file takes the write again.
+/// Cuts the power at each step of a write. Also checks that the file accepts the write again.
 fn cut_each_change(before: &SimStorage, old: &Content, changes: &Changes) {
     let new = changed(old, changes);
     for steps in 0.. {

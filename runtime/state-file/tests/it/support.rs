@@ -12,7 +12,7 @@ use levada_streams::{FileError, StateFile};
 
 pub(crate) const PATH: &str = "/state/task";
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// So small that redb writes pages before a commit, and reads them again.
+/// A cache so small that redb writes pages before a commit, and reads them again.
 pub(crate) const CACHE_BYTES: usize = 64 << 10;
 
 pub(crate) type Content = BTreeMap<Vec<u8>, Vec<u8>>;

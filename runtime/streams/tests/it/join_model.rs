@@ -46,7 +46,7 @@ pub(crate) fn streams(
     (pairs, late)
 }
 
-/// With an endless history.
+/// The expected pairs of a stream-table join with an endless history.
 pub(crate) fn stream_table(kind: JoinKind, records: &[KeyedRecord<'_>]) -> Vec<String> {
     let mut pairs = Vec::new();
     for (index, record) in records.iter().enumerate().filter(|(_, record)| is_left(record) && record.value.is_some()) {
@@ -68,7 +68,7 @@ pub(crate) fn stream_table(kind: JoinKind, records: &[KeyedRecord<'_>]) -> Vec<S
     pairs
 }
 
-/// For both joins of tables. It computes the result of a key before and after each record.
+/// The expected pairs of both joins of tables. It computes the result of a key before and after each record.
 pub(crate) fn tables(kind: JoinKind, is_foreign: bool, records: &[KeyedRecord<'_>]) -> Vec<String> {
     // A left row keeps its place while its foreign key is the same.
     let mut pairs = Vec::new();

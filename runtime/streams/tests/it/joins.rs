@@ -265,7 +265,7 @@ fn streams(before_ms: i64, after_ms: i64, grace_ms: i64) -> JoinShape {
     JoinShape::Streams { before_ms, after_ms, grace_ms }
 }
 
-/// In one batch, and with a restart after each record.
+/// Checks a join twice: in one batch, and with a restart after each record.
 #[track_caller]
 fn check(options: OperatorOptions, text: &str, expected: &str) {
     let records = with_roles(text);

@@ -31,7 +31,7 @@ pub(crate) struct Eviction {
     bytes_before: usize,
     /// The calls after which the file fails in a first attempt.
     fails_after: Option<usize>,
-    /// Also after each commit of a restore.
+    /// The eviction limit after the batch, and after each commit of a restore.
     bytes_after: usize,
     /// Whether a restart finds no file.
     loses_file: bool,

@@ -41,7 +41,7 @@ pub(crate) struct Task {
     /// The number of blocks that sweeps have deleted.
     log_start: usize,
     sweep_from: usize,
-    /// That of the last commit.
+    /// The note of the last commit.
     note: Bytes,
 }
 

@@ -40,13 +40,13 @@ struct Naive {
     topics: BTreeMap<String, NaiveTopic>,
     deleted: BTreeSet<u128>,
     producer_ids: i64,
-    /// By name: the active version, and the first byte of each version's digest, unless that version is deleted.
+    /// Each module's active version, and the first byte of each version's digest, unless that version is deleted.
     modules: BTreeMap<String, (u32, Vec<Option<u8>>)>,
-    /// By the name of the module.
+    /// The trials, by module name.
     trials: BTreeMap<String, TrialImage>,
-    /// By name.
+    /// The processors, by name.
     processors: BTreeMap<String, NaiveProcessor>,
-    /// By the name of the processor.
+    /// The states, by processor name.
     states: BTreeMap<String, NaiveState>,
     reset_epochs: BTreeMap<String, u64>,
     declarations: BTreeMap<String, Arc<String>>,
@@ -61,7 +61,7 @@ struct Naive {
     trust: NaiveTrust,
     store: NaiveStore,
     registry: NaiveRegistry,
-    /// By the name of the queue.
+    /// The webhooks, by queue name.
     webhooks: BTreeMap<String, Arc<WebhookImage>>,
     inlets: BTreeMap<String, Arc<InletImage>>,
     mirror: Option<NaiveMirror>,

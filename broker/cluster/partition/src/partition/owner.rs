@@ -40,8 +40,7 @@ impl Partition {
         self.enqueue(append.is_without_records(), append)
     }
 
-    /// Like [`push`](Self::push), but works on a retiring partition too, for producers that cannot know that it
-    /// retires.
+    /// Like [`push`](Self::push), even if the partition retires, for a producer that cannot know that.
     ///
     /// # Errors
     /// As [`push`](Self::push).

@@ -128,7 +128,7 @@ impl Node {
         self.partition.assign(&assignment(self.id, row, self.partition.tier())).expect("the disk works");
     }
 
-    /// From now on the partition's owner panics.
+    /// Makes the partition's owner panic from now on.
     pub(crate) fn break_owner(&self) {
         self.clock.panics.store(true, Ordering::Relaxed);
     }
@@ -260,7 +260,7 @@ pub(crate) fn record(producer: i64, sequence: i32) -> NewAppend {
     batch(producer, sequence, false)
 }
 
-/// The same in a transaction.
+/// A transactional batch with one record of a producer.
 pub(crate) fn transactional(producer: i64, sequence: i32) -> NewAppend {
     batch(producer, sequence, true)
 }

@@ -50,7 +50,7 @@ fn lists(partitions: &[PartitionLoad], topic: Option<usize>) -> Vec<Vec<NodeId>>
         .collect()
 }
 
-/// By how much the nodes differ in their replicas, and in their leaders.
+/// Returns by how much the nodes differ in their numbers of replicas, and of leaders.
 fn differences(nodes: &Nodes, lists: &[Vec<NodeId>]) -> [usize; 2] {
     [usize::MAX, 1].map(|places| {
         let counts = nodes.working().map(|node| {

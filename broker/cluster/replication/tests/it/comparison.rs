@@ -46,7 +46,7 @@ fn fetch_after(leader: &mut Leader, node: u32, last_epoch: LeaderEpoch, from: Of
     leader.on_fetch(&fetch, &log, Tick(0));
 }
 
-/// Only node 2 has all committed records.
+/// Makes the leader propose a successor when only node 2 has all committed records.
 fn propose_successor(view: RowView<'_>) -> (Leader, IsrProposal) {
     let mut leader = lead(view, END, LogTrust::Unchecked);
     fetch(&mut leader, 2, LONGER_END, LONGER_END);

@@ -42,7 +42,7 @@ const FAULTS: [(PlantedFault, Violation, [u64; 2]); 8] = [
 struct Runs {
     first: Vec<World>,
     entries: u32,
-    /// With the only violation that is searched then.
+    /// The planted bug, with the only violation to search for.
     fault: Option<(PlantedFault, Violation)>,
 }
 

@@ -46,7 +46,7 @@ fn a_slow_member_learns_of_a_revocation_in_time_and_no_member_is_removed() {
     assert_eq!(held[0], 1);
 }
 
-/// As before, but A does not finish its batch. It continues to send heartbeats.
+/// Member A does not finish its batch during a rebalance, but continues to send heartbeats.
 #[test]
 fn after_the_deadline_a_slow_member_loses_only_the_revoked_partition() {
     let mut world = World::new(2);

@@ -32,7 +32,7 @@ fn protocol(name: &str, metadata: &str) -> ClassicProtocol {
     ClassicProtocol { name: name.to_owned(), metadata: Bytes::from(metadata.to_owned()) }
 }
 
-/// The same member joins again.
+/// Like [`joining`], for a member that joins again with its id.
 fn joining_again(token: u64, id: &str) -> ClassicJoin {
     ClassicJoin { member_id: Some(member(id)), ..joining(token, id) }
 }

@@ -36,7 +36,7 @@ impl Consumers {
         self.world.answer(Ok(assign(&task, |partition, members| partition as usize % members)));
     }
 
-    /// So many seconds pass, in which the module must not be called.
+    /// Lets this many seconds pass, in which the module must not be called.
     fn run(&mut self, seconds: u32) {
         (0..seconds).for_each(|_| self.tick());
         assert!(self.world.tasks.is_empty(), "the module is called");

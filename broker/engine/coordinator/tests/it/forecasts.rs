@@ -26,7 +26,7 @@ struct Case {
     retention_records: Option<u64>,
     segment_s: i64,
     segment_records: u64,
-    /// With a tier.
+    /// The number of records in an object, if the topic has tiered storage.
     object_records: Option<u64>,
 }
 

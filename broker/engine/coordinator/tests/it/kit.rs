@@ -202,7 +202,7 @@ impl World {
         self.join(new_member(id)).expect("it may join");
     }
 
-    /// The same without the check of the whole log, for groups of thousands.
+    /// Like [`joins`](Self::joins), but skips the check of the whole log, for groups of thousands.
     pub(crate) fn coordinator_join(&mut self, id: &str) {
         let step = self.coordinator.join(self.now(), &self.topics, &group(), new_member(id));
         self.log.append(&step);
@@ -243,7 +243,7 @@ impl World {
         self.commit_at(id, partition(index), offset, epoch)
     }
 
-    /// The same for a partition of any topic.
+    /// Like [`commit`](Self::commit), for a partition of any topic.
     pub(crate) fn commit_at(
         &mut self,
         id: &str,
@@ -268,7 +268,7 @@ impl World {
         self.commit_standalone_at(partition(index), committed).expect("no member is active");
     }
 
-    /// The same for a partition of any topic.
+    /// Commits a partition of any topic as a standalone consumer.
     pub(crate) fn commit_standalone_at(
         &mut self,
         partition: TopicPartition,
@@ -485,7 +485,7 @@ pub(crate) fn new_member(id: &str) -> NewMember {
     }
 }
 
-/// The same with an instance id.
+/// Like [`new_member`], with an instance id.
 pub(crate) fn static_member(id: &str, instance: &str) -> NewMember {
     NewMember { instance_id: Some(instance_id(instance)), ..new_member(id) }
 }

@@ -30,7 +30,7 @@ fn with_queue(config: &[(&str, &str)], test: impl AsyncFnOnce(&Cluster, Worker))
     run_with_queue(config, Box::new(|cluster, worker| Box::pin(async move { test(&cluster, worker).await })));
 }
 
-/// Without type parameters, so that the simulation is compiled once.
+/// Runs a test with a queue. It has no type parameters, so that the simulation is compiled once.
 fn run_with_queue<'a>(config: &[(&str, &str)], test: Box<dyn FnOnce(Cluster, Worker) -> LocalBoxFuture<'a, ()> + 'a>) {
     simulate(1, async {
         let cluster = Cluster::start(1).await;

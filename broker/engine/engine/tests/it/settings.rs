@@ -44,7 +44,7 @@ const SHOWN: [(&str, &str); 24] = [
     ("wire.format", "wire_format::an_older_topic_keeps_its_format_until_it_is_set"),
 ];
 
-/// The same for the settings of the object store, whose tests are in `broker/services/backup/tests/it`.
+/// The tests that show the effect of each object storage setting. They are in `broker/services/backup/tests/it`.
 const SHOWN_WITH_STORE: [(&str, &str); 10] = [
     ("iceberg.columns", "a_table_gets_the_fields_of_all_versions_and_never_loses_a_column_or_changes_its_type"),
     ("iceberg.commit.ms", "records_wait_in_the_log_until_a_commit_is_due_and_an_idle_table_calls_no_store"),

@@ -22,7 +22,7 @@ use crate::history::client::Client;
 use crate::history::node::Node;
 use crate::history::run::{Ends, Run};
 
-/// By how much time moves when each task has run once.
+/// How far time moves when each task has run once.
 const STEP: Duration = Duration::from_micros(100);
 
 #[test]

@@ -49,7 +49,7 @@ impl Transactor {
         self.engine.produce(&me(), &name(topic), request).await.expect("the request is taken")
     }
 
-    /// The same with a sequence.
+    /// Like [`send`](Self::send), with an explicit sequence.
     async fn send_at(&mut self, topic: &str, sequence: i32, records: Vec<ProduceRecord>) -> Produced {
         let once = Idempotence::Transaction { transaction: self.begin().await, sequence: Some(Sequence(sequence)) };
         let request = ProduceRequest { once, ..request(records) };

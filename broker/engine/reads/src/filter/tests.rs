@@ -58,7 +58,7 @@ fn batch(base: u64) -> Batch {
     builder.finish().expect("nothing to compress").stamp(Offset(base), LeaderEpoch(0))
 }
 
-/// The same, but its header says that it is compressed.
+/// An uncompressed batch whose header says that it is compressed.
 fn broken(base: u64) -> Batch {
     let mut bytes = BytesMut::from(&batch(base).bytes()[..]);
     bytes[22] |= 4;

@@ -11,7 +11,7 @@ use tempfile::{NamedTempFile, TempDir};
 use crate::group_support::{Member, describe, expel, find};
 use crate::program::{ReservedPort, Running, Server, slowly};
 
-/// So many records of 4 KB do not fit into a pipe.
+/// A number of 4 KB records that does not fit into a pipe.
 const LARGE: usize = 100;
 
 /// Writes large records, each beginning with its number, to a topic with one partition.

@@ -174,7 +174,7 @@ fn a_server_is_rejected_unless_its_certificate_is_valid() {
     assert!(error.contains("CA:TRUE") && error.contains("CA:FALSE"), "{error}");
 }
 
-/// Only there does this variable replace the authorities of the system.
+/// Only on Linux does the environment variable replace the system's certificate authorities.
 #[cfg(target_os = "linux")]
 #[test]
 fn without_a_ca_file_the_authorities_of_the_system_are_trusted() {

@@ -54,7 +54,7 @@ impl Broker {
         fs::read_to_string(self.dir.path().join("log")).expect("readable")
     }
 
-    /// Its resident memory.
+    /// The broker's resident memory.
     #[cfg(target_os = "linux")]
     fn memory_kib(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.running.pid())).expect("it runs");

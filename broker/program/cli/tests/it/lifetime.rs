@@ -25,7 +25,7 @@ use levada_soak::{quick_or_full, seeds};
 
 use self::shop::Shop;
 
-/// With it, the short form compacts before it rebuilds, unless another seed is selected.
+/// With this offset, the short form compacts before it rebuilds, unless another seed is selected.
 const SEED_OFFSET: u64 = 2;
 
 /// The names of an event, and of a reader or writer that was tested after that event.

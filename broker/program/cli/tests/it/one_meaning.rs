@@ -19,7 +19,7 @@ use crate::program::{Server, slowly};
 
 /// 2026-01-01T00:00:05Z
 const TIME: f64 = 1_767_225_605_000.0;
-/// Its day since 1970.
+/// The day of [`TIME`], counted from 1970.
 const DAY: f64 = 20_454.0;
 
 /// The JSON of each value, and what it means.

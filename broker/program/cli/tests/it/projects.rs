@@ -35,7 +35,7 @@ impl Project {
         Self { server, folder: TempDir::new().expect("a temporary directory") }
     }
 
-    /// With these statements in `a.sql`, after their first records.
+    /// A running project with these statements in `a.sql`, after their first records.
     fn running(statements: &str) -> Self {
         let project = Self::new(&[]);
         project.write("a.sql", statements);

@@ -36,7 +36,7 @@ impl Endpoint {
         tokio::time::timeout(PATIENCE, self.requests.recv()).await.expect("in time").expect("a request")
     }
 
-    /// The same, if a request has arrived.
+    /// The headers and the body of the next request, if one has arrived.
     pub(crate) fn try_next(&mut self) -> Option<(HeaderMap, String)> {
         self.requests.try_recv().ok()
     }

@@ -26,7 +26,7 @@ fn register(server: &Server, subject_and_flags: &str, schema: &str) -> String {
     pipe(server, &format!("schema register {subject_and_flags} -"), schema).ok()
 }
 
-/// These fields of each object that a command lists.
+/// Returns the named fields of each object that a command lists.
 fn fields(server: &Server, words: &str, names: &[&str]) -> Value {
     let list = levada(server, &format!("{words} --output=json")).json();
     list.as_array()

@@ -9,15 +9,15 @@ use tokio::net::{TcpListener, TcpStream};
 /// What the server does after it has read a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
-    /// It responds with this status, media type and body.
+    /// Responds with this status, media type and body.
     Body(u16, &'static str, String),
-    /// It closes the connection.
+    /// Closes the connection.
     HangUp,
-    /// It never responds.
+    /// Never responds.
     Silence,
-    /// It responds with an event stream of this text, and closes it.
+    /// Responds with an event stream of this text, and closes it.
     Events(String),
-    /// It redirects to this address.
+    /// Redirects to this address.
     Redirect(&'static str),
 }
 

@@ -27,7 +27,7 @@ static TEMPLATES: LazyLock<Vec<(&str, Vec<&str>)>> = LazyLock::new(|| {
     templates
 });
 static COMPONENTS: LazyLock<String> = LazyLock::new(|| DOCUMENT["components"].to_string());
-/// By the text of their schema. All tests share them, because each takes long to build.
+/// The validators, by the text of their schema. All tests share them, because each takes long to build.
 static VALIDATORS: Mutex<BTreeMap<String, Arc<ConfigSchema>>> = Mutex::new(BTreeMap::new());
 
 /// The committed document, and the responses that have occurred.

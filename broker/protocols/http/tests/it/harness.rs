@@ -92,7 +92,7 @@ impl Harness {
         Self::start_under(Arc::new(Contract::load()), change).await
     }
 
-    /// The same with a shared document, which counts the operations that were called.
+    /// Like [`start`](Self::start), with a shared OpenAPI document, which counts the operations that were called.
     pub(crate) async fn start_under(contract: Arc<Contract>, change: impl FnOnce(&mut NodeOptions)) -> Self {
         let modules = HostHandle::default();
         let mut harness = Self::start_with(contract, change, hosting(&modules)).await;
@@ -124,7 +124,7 @@ impl Harness {
         self.restart_with(change, prepare).await
     }
 
-    /// The same, with options of the engine from `prepare`.
+    /// Like [`restart`](Self::restart), with engine options from `prepare`.
     pub(crate) async fn restart_with(
         self,
         change: impl FnOnce(&mut NodeOptions),
@@ -161,7 +161,7 @@ impl Harness {
         self.token.iter().fold(self.request_without_login(method, path), reqwest::RequestBuilder::bearer_auth)
     }
 
-    /// The same without the credential.
+    /// Like [`request`](Self::request), without the credential.
     pub(crate) fn request_without_login(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
         self.client.request(method, self.url(path))
     }

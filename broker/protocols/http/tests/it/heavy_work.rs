@@ -20,7 +20,7 @@ use crate::secured::Secured;
 use crate::ws::client::Client;
 
 const BRANCHES: usize = 3_000;
-/// So many costly values fit into 60 kB, which is little enough for a thread that serves requests.
+/// This many costly values fit into 60 kB, which is little enough for a thread that serves requests.
 const FEW_VALUES: usize = 16;
 
 /// A node with the team `b`, and a team whose topic `NAME_codes` requires a costly schema.

@@ -15,7 +15,7 @@ fn record(fields: &Value) -> Value {
     json!({ "schema": json!({ "type": "record", "name": "R", "fields": fields }).to_string() })
 }
 
-/// The same with one field.
+/// The body for a record with one field.
 fn with_field(name: &str, kind: &str) -> Value {
     record(&json!([{ "name": name, "type": kind }]))
 }

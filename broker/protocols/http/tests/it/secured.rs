@@ -16,7 +16,7 @@ use crate::harness::{Answer, Harness};
 /// A node with `--auth=on`. The requests of its [`Harness`] have the operator token.
 pub(crate) struct Secured {
     pub(crate) harness: Harness,
-    /// It begins at the time of the system, and stands still.
+    /// A clock that begins at the system time, and stands still.
     pub(crate) clock: Arc<ManualClock>,
 }
 
@@ -40,7 +40,7 @@ impl Secured {
         Self::start_under(Arc::new(Contract::load()), change, |_| {}).await
     }
 
-    /// The same with a shared document, and with options of the engine changed by `prepare`.
+    /// Like [`start`](Self::start), with a shared OpenAPI document, and with engine options changed by `prepare`.
     pub(crate) async fn start_under(
         contract: Arc<Contract>,
         change: impl FnOnce(&mut NodeOptions),

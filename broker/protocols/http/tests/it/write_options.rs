@@ -52,7 +52,7 @@ enum Way {
     Values,
     ValuesWithLetters,
     Raw,
-    /// With the place of its ids. The requests have no id there.
+    /// An inlet, with the location of its ids. The requests have no id there.
     Inlet(Option<&'static str>),
     ProxyV2,
     ProxyV2Partition,

@@ -60,7 +60,7 @@ pub(crate) fn of_principal(principal: &str) -> delete_acls::Filter {
     }
 }
 
-/// For SCRAM-SHA-256.
+/// A request that sets a user's password for SCRAM-SHA-256.
 pub(crate) fn set_password(user: &str, password: &str, iterations: i32) -> alter_passwords::Request {
     let count = iterations.cast_unsigned().try_into().expect("not zero");
     let salted_password = ScramMechanism::Sha256.salt_password(password.as_bytes(), b"salt", count).into();

@@ -55,7 +55,7 @@ impl Broker {
         Self { listener: listen(&engine, |_| {}), engine, clock: bench.clock, disk, change }
     }
 
-    /// The same engine behind a listener with other options.
+    /// Puts the engine behind a listener with other options.
     pub(crate) fn with_options(self, change: impl FnOnce(&mut KafkaOptions)) -> Self {
         Self { listener: listen(&self.engine, change), ..self }
     }

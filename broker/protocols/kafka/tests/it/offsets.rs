@@ -26,7 +26,7 @@ pub(crate) fn codes(response: offset_commit::Response) -> Vec<ErrorCode> {
     response.topics.into_iter().flat_map(|topic| topic.partitions).map(|partition| partition.error_code).collect()
 }
 
-/// For partition 0 of `t`, in any version.
+/// An offset fetch request for partition 0 of `t`, in any version.
 pub(crate) fn request(topic_id: Uuid, require_stable: bool) -> offset_fetch::Request {
     let topics = Some(vec![offset_fetch::RequestTopics { name: "t".into(), topic_id, partition_indexes: vec![0] }]);
     let groups = vec![offset_fetch::RequestGroup { group_id: GROUP.into(), topics, ..Default::default() }];

@@ -30,11 +30,11 @@ const TRANSACTION: &str = "billing-1";
 /// What a request does for a client with all its permissions.
 #[derive(Clone, Copy, PartialEq)]
 enum Effect {
-    /// It changes what [`Table::state`] has.
+    /// The request changes what [`Table::state`] has.
     Changes,
-    /// It changes nothing of that.
+    /// The request leaves [`Table::state`] unchanged.
     Keeps,
-    /// It lists this name. Without the permission it has no error, and omits the name.
+    /// The request lists this name. Without the permission, the response has no error and omits the name.
     Lists(&'static str),
 }
 use Effect::{Changes, Keeps, Lists};

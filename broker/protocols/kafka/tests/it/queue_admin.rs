@@ -33,7 +33,7 @@ pub(crate) fn describe_request() -> share_group_describe::Request {
     share_group_describe::Request { group_ids: vec![QUEUE.into()], include_authorized_operations: false }
 }
 
-/// For these partitions of `t`, or for all.
+/// A request for the queue's offsets in these partitions of `t`, or in all.
 pub(crate) fn offsets_request(partitions: Option<&[i32]>) -> offsets::Request {
     let topics =
         partitions.map(|indexes| vec![offsets::RequestTopic { topic_name: "t".into(), partitions: indexes.into() }]);

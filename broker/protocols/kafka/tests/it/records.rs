@@ -16,7 +16,7 @@ pub(crate) fn batch(texts: &[&str]) -> BytesMut {
     batch_with(NewBatch::default(), &texts.iter().map(|text| (*text, START.0)).collect::<Vec<_>>())
 }
 
-/// The same with timestamps. An empty text means a record without key and value.
+/// Like [`batch`], with timestamps. An empty string means a record without key and value.
 pub(crate) fn batch_with(new: NewBatch, records: &[(&str, i64)]) -> BytesMut {
     let mut builder = BatchBuilder::new(new, 0);
     for (text, time) in records {
@@ -56,7 +56,7 @@ pub(crate) fn fetch_request(offsets: &[i64]) -> fetch::Request {
     fetch::Request { topics, ..Default::default() }
 }
 
-/// The same, with the longest wait for so many bytes.
+/// Like [`fetch_request`], but waits as long as possible for `min_bytes`.
 pub(crate) fn waiting_fetch(offsets: &[i64], min_bytes: i32) -> fetch::Request {
     fetch::Request { min_bytes, max_wait_ms: i32::MAX, ..fetch_request(offsets) }
 }

@@ -58,7 +58,7 @@ pub(crate) fn on_site(nodes: u32, test: impl AsyncFnOnce(Site)) {
     run_on_site(nodes, Box::new(|site| Box::pin(test(site))));
 }
 
-/// Without type parameters, so that the simulation is compiled once.
+/// Runs a test on a site. It has no type parameters, so that the simulation is compiled once.
 fn run_on_site<'a>(nodes: u32, test: Box<dyn FnOnce(Site) -> LocalBoxFuture<'a, ()> + 'a>) {
     simulate(1, async { test(Site::start(nodes).await).await });
 }
@@ -167,7 +167,7 @@ impl Site {
         self.empty_site_on(self.bucket.clone()).await
     }
 
-    /// The same with another bucket.
+    /// Like [`empty_site`](Self::empty_site), with another bucket.
     pub(crate) async fn empty_site_on(&self, bucket: SimStore) -> Self {
         let site = Self::start_on(bucket, 1, self.configure.clone()).await;
         site.lose_disk(1);
@@ -196,7 +196,7 @@ impl Site {
         self.restore_with(None).await
     }
 
-    /// The same from any backup.
+    /// Like [`restore`](Self::restore), from any backup.
     pub(crate) async fn restore_with(&self, backup: Option<BackupId>) -> (Self, RestoreReport) {
         let site = self.empty_site().await;
         let backup = backup.map(String::from);

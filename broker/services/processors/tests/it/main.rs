@@ -26,7 +26,7 @@ use levada_processors::{
 };
 use serde_json::Value;
 
-/// The same with another document.
+/// Returns `spec` with another `document`.
 fn documented(document: Value, spec: ProcessorSpec) -> ProcessorSpec {
     ProcessorSpec { document: document.to_string(), ..spec }
 }
@@ -48,7 +48,7 @@ async fn caught_up(engine: &Node) {
     caught_up_as(engine, P).await;
 }
 
-/// The same for another processor.
+/// Waits until the processor with this name has processed and committed all existing records.
 async fn caught_up_as(engine: &Node, name: &str) {
     until("the processor has caught up", async || match engine.processors.processor(&me(), &called(name)).await {
         Ok(info) => {

@@ -13,7 +13,7 @@ use super::*;
 /// More partitions than batches may run at once.
 const MANY: u32 = 20;
 
-/// From topic `other` to topic `beside`.
+/// Creates a processor from topic `other` to topic `beside`.
 async fn put_beside(engine: &Node, commit_interval_ms: u64, steps: Vec<ProcessorStep>) {
     create(engine, "other", 1, &[]).await;
     create(engine, "beside", 1, &[]).await;

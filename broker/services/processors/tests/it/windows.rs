@@ -71,7 +71,7 @@ impl Broker {
         broker
     }
 
-    /// With one partition and a processor.
+    /// Starts a broker with one partition and a processor.
     async fn running(spec: ProcessorSpec) -> Self {
         let broker = Self::new(1).await;
         put(&broker, spec).await;
@@ -210,7 +210,7 @@ fn long_wait() -> Wait {
     Wait::within(Duration::from_secs(240) * soak()).at(pace)
 }
 
-/// By how much `LEVADA_SOAK` makes the random and the large tests longer.
+/// The factor by which `LEVADA_SOAK` lengthens the random and the large tests.
 fn soak() -> u32 {
     levada_soak::soak() as u32
 }

@@ -51,7 +51,7 @@ fn zero_file(cluster: &Cluster) {
     cluster.disk(1).overwrite(&path, &vec![0; cluster.disk(1).contents(&path).len()]);
 }
 
-/// In small batches, because a query reads a whole batch for any of its records.
+/// Writes the keys in small batches, because a query reads a whole batch for any of its records.
 async fn write(node: &Node, keys: impl Iterator<Item = usize>, value: u64) {
     let records: Vec<_> = keys.map(|key| record_at(&key.to_string(), &json!({"v": value}).to_string(), 1)).collect();
     for records in records.chunks(100) {

@@ -88,7 +88,7 @@ impl Page {
     }
 }
 
-/// Those of the only query that runs.
+/// The costs of the only running query.
 async fn costs(node: &Node) -> LiveCosts {
     let (queries, _) = node.queries.running(&me()).await;
     assert_eq!(queries.len(), 1, "{queries:?}");

@@ -29,7 +29,7 @@ async fn watch(node: &Node, sql: &str) -> Subscription {
     viewer
 }
 
-/// The same query at a service that has no other, and so no feed.
+/// Watches a query at a service that has no other query, and so no feed.
 async fn watch_alone(node: &Node, sql: &str) -> Subscription {
     watch(&node.with_sql_memory(1 << 30), sql).await
 }

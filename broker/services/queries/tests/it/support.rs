@@ -53,7 +53,7 @@ pub(crate) fn on_one_node(test: impl AsyncFnOnce(Node)) {
     run_on_one_node(Box::new(|node| Box::pin(test(node))));
 }
 
-/// Without type parameters, so that the simulation is compiled once.
+/// Runs a test on one node. It has no type parameters, so that the simulation is compiled once.
 fn run_on_one_node<'a>(test: Box<dyn FnOnce(Node) -> LocalBoxFuture<'a, ()> + 'a>) {
     simulate(1, async {
         let cluster = Cluster::start_with(1, with_modules).await;
@@ -91,12 +91,12 @@ impl OpenNode for Node {
 }
 
 impl Node {
-    /// The same node with other queries, which have this much memory.
+    /// Returns this node with a new query service that has this much memory.
     pub(crate) fn with_sql_memory(&self, bytes: u64) -> Self {
         Self { queries: QueryService::new(self.processors.clone(), bytes), ..self.clone() }
     }
 
-    /// The same, where the limit of queries is [`FEW_QUERIES`].
+    /// Like [`with_sql_memory`](Self::with_sql_memory), but limits the number of queries to [`FEW_QUERIES`].
     pub(crate) fn with_few_queries(&self, memory_bytes: u64) -> Self {
         let queries = QueryService::with_queries_max(self.processors.clone(), memory_bytes, FEW_QUERIES);
         Self { queries, ..self.clone() }

@@ -366,7 +366,7 @@ fn an_erased_journal_has_no_record_of_any_generation_and_loses_none() {
     }
 }
 
-/// Its journal has 1 MiB of void bytes after the entries.
+/// A disk whose journal has 1 MiB of void bytes after the entries.
 fn disk_with_large_journal() -> SimStorage {
     let disk = Node::with_entries().disk.crash(&CrashPlan::all_lost());
     disk.overwrite(FILE, &[disk.contents(FILE), vec![0xee; 1 << 20]].concat());

@@ -13,7 +13,7 @@ mod s3;
 
 use crate::measuring::{is_wanted, number, table};
 
-/// It gets the number of rounds.
+/// A benchmark case, which gets the number of rounds.
 type Case = fn(u64);
 
 pub(crate) fn run() {

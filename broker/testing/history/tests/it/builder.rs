@@ -93,7 +93,7 @@ impl HistoryBuilder {
         self.marked(view, index, next, records, (next, next))
     }
 
-    /// As `read`, with another last stable offset and high watermark.
+    /// Like `read`, with another last stable offset and high watermark.
     pub(crate) fn marked(
         &self,
         view: View,

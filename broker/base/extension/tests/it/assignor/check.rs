@@ -78,7 +78,7 @@ fn an_assignment_by_index_is_decoded_and_checked() {
     assert_eq!(read(&[&[(9, 9)], &[], &[], &[]]), Err(members), "the number of lists is checked first");
 }
 
-/// The same check in its simplest form.
+/// Checks an assignment in the simplest way, as a reference for the real check.
 fn naively_right(input: &AssignorInput, assignment: &Assignment) -> bool {
     let mut given: HashMap<TopicPartition, usize> = HashMap::new();
     for (i, list) in assignment.iter().enumerate() {

@@ -11,7 +11,7 @@ struct NaiveNode {
     directory: DirectoryId,
     membership: Membership,
     is_live: bool,
-    /// Those of the incarnations from 1 on. The generator skips no incarnation.
+    /// The registrations of the incarnations from 1 on. The generator skips no incarnation.
     registrations: Vec<RegistrationId>,
     details: NodeDetails,
     listeners: BTreeMap<String, String>,

@@ -25,7 +25,7 @@ pub(super) struct NaiveStore {
     store: Option<StoreImage>,
     /// The topics that have or had a tier or a table.
     topics: BTreeSet<TopicId>,
-    /// Only those that have a start.
+    /// The tiers that have a start.
     tiers: BTreeMap<(TopicId, PartitionIndex), NaiveTier>,
     tables: BTreeMap<TopicId, TableCommit>,
 }

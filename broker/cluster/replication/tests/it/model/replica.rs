@@ -29,7 +29,7 @@ pub(super) enum Role {
     Idle,
     Leader(Leader),
     Follower(Follower),
-    /// It has found damage, and stopped in this epoch.
+    /// The replica has found damage, and stopped in this epoch.
     Resigning(LeaderEpoch),
 }
 

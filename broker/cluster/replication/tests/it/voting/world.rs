@@ -41,9 +41,9 @@ struct Node {
 pub(super) enum Step {
     /// A follower gets the first entry that it lacks.
     Copy(usize),
-    /// It gets all of them.
+    /// A follower gets all entries that it lacks.
     CatchUp(usize),
-    /// It removes its last entry, which the leader does not have.
+    /// A follower removes its last entry, which the leader does not have.
     Cut(usize),
     Elect(usize),
     WriteCommand,
@@ -239,7 +239,7 @@ impl Node {
     }
 }
 
-/// Only a node that is a voter in its own log begins an election.
+/// Whether a candidate wins with these votes. Only a node that is a voter in its own log begins an election.
 fn wins(candidate: NodeSet, voters: Voters, votes: NodeSet) -> bool {
     (voters[0] | voters[1]) & candidate != 0 && is_majority(voters, votes)
 }

@@ -22,7 +22,7 @@ pub(super) type Partitions = BTreeSet<(String, u32)>;
 
 pub(super) struct Consumer {
     pub(super) id: Option<MemberId>,
-    /// Only a static member has one. Its session outlasts every test.
+    /// The instance id of a static member, whose session outlasts every test.
     pub(super) instance: Option<String>,
     pub(super) topics: Vec<&'static str>,
     /// The partitions that it reads.
@@ -40,7 +40,7 @@ pub(super) enum State {
     Joining(u64),
     Joined(ClassicJoined),
     Syncing(u64),
-    /// It will keep only these partitions.
+    /// The consumer will keep only these partitions.
     Releasing(Partitions),
     Reading,
     Dead,

@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// The same with a queue that has Kafka's defaults, and these settings.
+    /// A topic with this many partitions, and a queue that has Kafka's defaults and these settings.
     pub(super) fn new(partitions: u32, settings: &[(&str, &str)]) -> Self {
         let mut world = Self::without_queue(partitions);
         assert_eq!(world.put("t", settings), Ok(true));
@@ -90,7 +90,7 @@ impl World {
         self.step(|coordinator, now, _| coordinator.delete_queue(now, &group()))
     }
 
-    /// The same offset in each partition of a topic.
+    /// A queue start at this offset in each partition of a topic.
     pub(super) fn start(&self, name: &TopicName, offset: u64) -> QueueStart {
         let partitions = self.topics.all().remove(name).unwrap_or_default();
         let offsets = partitions.into_iter().map(|at| (at, Offset(offset), self.leader_epoch)).collect();

@@ -14,7 +14,7 @@ const BACKOFF_MS: u64 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
-    /// It is ready from this time on.
+    /// The record is ready from this time on.
     Waiting(u64),
     Locked {
         until: u64,

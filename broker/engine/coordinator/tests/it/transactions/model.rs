@@ -11,27 +11,27 @@ use super::kit::{OPTIONS, TIMEOUT_MS};
 /// The state of an epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// Its transaction may begin.
+    /// The transaction of this epoch may begin.
     Given,
-    /// Its transaction has begun.
+    /// The transaction of this epoch has begun.
     Open {
         since_wall: i64,
         participants: Participants,
         until: u64,
     },
-    /// Its outcome is decided.
+    /// The outcome of the transaction is decided.
     Ending {
         outcome: TransactionOutcome,
         fences: bool,
         missing: Participants,
     },
-    /// It was the last transaction to end; `next` was returned.
+    /// The transaction of this epoch was the last to end; `next` was returned.
     Ended {
         outcome: TransactionOutcome,
         next: Producer,
     },
     Fenced,
-    /// Its id was deleted.
+    /// The transactional id was deleted.
     Forgotten,
 }
 

@@ -37,7 +37,7 @@ impl PeerTls for Transport {
     }
 }
 
-/// It takes longer than `simulate` allows.
+/// This test takes longer than `simulate` allows.
 #[tokio::test(start_paused = true)]
 async fn the_key_of_an_invited_node_is_removed_if_that_never_joins() {
     let _simulation = Simulation::begin(1);

@@ -16,7 +16,7 @@ const PARTITIONS: &str = "partitions";
 struct Roles {
     leader: u32,
     follower: u32,
-    /// It has no replica.
+    /// A node without a replica.
     outsider: u32,
 }
 

@@ -30,7 +30,7 @@ async fn with_records(segment_bytes: usize) -> Cluster {
     cluster
 }
 
-/// As [`with_records`]. Then the disks of the nodes `full` have no byte left.
+/// Like [`with_records`], but then fills the disks of the nodes `full` to the last byte.
 async fn filled(full: &[u32], segment_bytes: usize) -> Cluster {
     let cluster = with_records(segment_bytes).await;
     let value = "x".repeat(RECORD_BYTES);

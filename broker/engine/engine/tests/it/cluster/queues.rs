@@ -26,7 +26,7 @@ async fn create_at(cluster: &Cluster, topic: &str, node: u32) {
     cluster.node(1).create_topic_on(&me(), new, vec![vec![NodeId(node)]]).await.expect("a topic");
 }
 
-/// Of a node's own replica of `t`.
+/// The high watermark of a node's own replica of `t`.
 fn high_watermark(cluster: &Cluster, node: u32) -> Offset {
     let mut replicas = cluster.node(node).local_replicas().into_iter();
     replicas.find(|(topic, _)| *topic == name("t")).expect("a replica").1.high_watermark()

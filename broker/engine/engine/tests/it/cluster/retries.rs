@@ -15,7 +15,7 @@ use super::any_node::{keyed, send, stored};
 use super::availability::{create_on, write};
 use super::planted::without_and_with;
 
-/// Its record goes to the second of two partitions.
+/// A request whose record goes to the second of two partitions.
 pub(super) fn request() -> ProduceRequest {
     let key =
         (0..100).map(|number| number.to_string()).find(|key| partition_of_key(key.as_bytes(), 2) == 1).expect("a key");
@@ -32,7 +32,7 @@ pub(super) async fn fail_first_attempt(cluster: &Cluster, minimum: u32, lacking:
     cluster.node(1).alter_topic(&me(), &name("t"), more).await.expect("altered");
 }
 
-/// The same for any requests, and the topic stays as it is.
+/// Like [`fail_first_attempt`], for any requests, and without adding a partition.
 async fn fail_requests(cluster: &Cluster, minimum: u32, lacking: &[u32], requests: Vec<ProduceRequest>) {
     create_on(cluster, &[&[4, 5, 3]], &[("min.insync.replicas", json!(minimum))]).await;
     write(cluster, 1, to(0, "a")).await;

@@ -38,7 +38,7 @@ use crate::history::run::partition_of;
 
 /// The numbers of nodes and voters. The length is odd, so that each size also ends with a dead node.
 const SIZES: [(u32, usize); 7] = [(3, 3), (5, 5), (3, 3), (4, 3), (3, 3), (5, 3), (3, 3)];
-/// Of so many seeds one runs twice.
+/// One in this many seeds runs twice.
 const REPLAY_EVERY: u64 = 10;
 const PRODUCERS: u32 = 2;
 /// Offsets of the topic that groups read.

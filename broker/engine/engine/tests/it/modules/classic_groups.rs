@@ -19,7 +19,7 @@ use crate::cluster::groups::classic_join;
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01t\0\0\0\0";
 /// An assignment without partitions, and with the user data `u`.
 pub(crate) const OF_LEADER: &[u8] = b"\0\x01\0\0\0\0\0\0\0\x01u";
-/// The same with partition 0 of `t`.
+/// An assignment with partition 0 of `t`, and with the user data `u`.
 pub(crate) const OF_MODULE: &[u8] = b"\0\x01\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\0\0\0\x01u";
 
 /// The only member of the group `g` joins and syncs. Returns its id and its assignment.

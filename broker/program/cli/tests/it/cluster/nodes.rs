@@ -52,8 +52,8 @@ impl Nodes {
         }
     }
 
-    /// The same, but the nodes treat a slow node or disk as failed only after [`PATIENCE`]. They still notice a stop or
-    /// a kill at once.
+    /// Like [`new`](Self::new), but the nodes treat a slow node or disk as failed only after [`PATIENCE`]. They still
+    /// notice a stop or a kill at once.
     pub(crate) fn patient() -> Self {
         let mut nodes = Self::new();
         nodes.is_patient = true;

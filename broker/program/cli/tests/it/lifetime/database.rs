@@ -23,7 +23,7 @@ pub(super) const READERS: &[Reader] = &[
 
 /// The start of the names of the mirror's tables.
 pub(super) const PREFIX: &str = "shop_db_";
-/// Its entry of project.toml.
+/// The mirror's entry in project.toml.
 pub(super) const MIRROR: &str = "[mirrors.shop_db]\nurl = { env = 'DB' }\nprefix = 'shop_db_'";
 pub(super) const RESULTS: &str = "
     CREATE MATERIALIZED VIEW shop_stock AS

@@ -16,7 +16,7 @@ pub(super) type Rows = BTreeMap<String, i64>;
 /// A record of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sale {
-    /// It rises with the time of the sale.
+    /// The id rises with the time of the sale.
     pub(super) id: usize,
     pub(super) item: &'static str,
     pub(super) n: i64,
@@ -47,7 +47,7 @@ struct Relation {
     input: Vec<Sale>,
     /// The sales that it has got since it was created or rebuilt.
     written: Vec<Sale>,
-    /// Those that its topic still has.
+    /// The sales that its topic still has.
     kept: Vec<Sale>,
     /// The second copies among these, which redrives have stored.
     copies: Vec<Sale>,

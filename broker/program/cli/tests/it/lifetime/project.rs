@@ -66,7 +66,7 @@ export default transform({
 /// One version of the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Project {
-    /// Those of [`ORDERS`] and [`VISITS`].
+    /// The number of partitions of [`ORDERS`] and [`VISITS`].
     pub(super) partitions: u32,
     /// Whether the stored streams leave out the sales with the status `test`.
     pub(super) drops_tests: bool,
@@ -87,7 +87,7 @@ pub(super) struct Project {
 pub(super) struct Definition {
     pub(super) name: &'static str,
     pub(super) source: &'static str,
-    /// Its statements, or its entry of project.toml. The result changes when this text does.
+    /// The definition's statements, or its entry in project.toml. The result changes when this text does.
     pub(super) text: String,
 }
 

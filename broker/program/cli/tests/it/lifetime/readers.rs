@@ -105,7 +105,7 @@ const fn sums(name: &'static str, of: &'static str) -> Reader {
     table(name, of, ["item", "n"], Model::sums)
 }
 
-/// It must get each record of [`PAID`] once.
+/// A reader that must get each record of [`PAID`] once.
 const fn consumer(name: &'static str, read: Read) -> Reader {
     Reader { read, due: Model::all_sales, ..sales(name, PAID) }
 }

@@ -34,7 +34,7 @@ pub(super) struct Shop {
     report: Report,
 }
 
-/// It is printed when the test fails for any reason.
+/// A report that is printed when the test fails for any reason.
 struct Report {
     seed: u64,
     begun: Instant,

@@ -169,7 +169,7 @@ fn draw_sale_of(shop: &mut Shop, item: &'static str) -> Sale {
     shop.model.new_sale(item, n, shop.dice.falls(25))
 }
 
-/// From 1 to `max`.
+/// Draws a number from 1 to `max`.
 pub(super) fn draw_number(shop: &mut Shop, max: usize) -> i64 {
     1 + shop.dice.below(max) as i64
 }

@@ -60,7 +60,7 @@ impl Broker {
         put.version
     }
 
-    /// The same for a module that several tests upload. They share its compilation.
+    /// Like [`put`](Self::put), for a module that several tests upload. They share its compilation.
     pub(crate) async fn put_shared(&self, name: &str, wasm: impl Into<Bytes>) -> u32 {
         let wasm: Bytes = wasm.into();
         share_module(&self.server.dir, &wasm);

@@ -27,7 +27,7 @@ const KINDS: [(&str, u64); 5] = [("fine", 1), ("none", 0), ("three", 3), ("bad",
 /// The partition and offset of an input.
 type InputPosition = (u32, u64);
 
-/// By key: the position of an input, and its expected numbers of outputs and dead letters.
+/// The position of each input by key, and its expected numbers of outputs and dead letters.
 type Expected = HashMap<String, (InputPosition, u64, u64)>;
 
 /// Writes until the broker is killed. Each record has its own key, and its outputs keep it.

@@ -301,7 +301,7 @@ impl Random {
         })
     }
 
-    /// It may begin with bytes that only repeat its sign.
+    /// A random decimal, which may begin with bytes that only repeat its sign.
     fn decimal(&mut self) -> Vec<u8> {
         let number = self.below(600) as i32 - 300;
         number.to_be_bytes()[self.below(3) as usize..].into()

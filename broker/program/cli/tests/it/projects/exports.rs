@@ -58,7 +58,7 @@ fn assert_export_is_equal(project: Project) {
     assert_eq!(definitions(&project), expected);
 }
 
-/// As other commands show them, so that what an export omits is a difference.
+/// The definitions as other commands show them, so that anything an export omits appears as a difference.
 fn definitions(project: &Project) -> Vec<String> {
     let mut lines = vec![project.sql("SHOW CREATE ALL")];
     for (kind, members) in [

@@ -16,7 +16,7 @@ use crate::program::{Printed, Server, run, write_file};
 
 const LOGIN: &str = "key:s/e+c%41:t";
 const AUTHORIZATION: &str = "Basic a2V5OnMvZStjJTQxOnQ=";
-/// Its default is no string, which old registries did not check.
+/// A schema whose default is not a string, which old registries did not check.
 const LEGACY: &str = "{\"type\": \"record\", \"name\": \"A\",\n \"fields\": [{\"name\": \"a\", \"type\": \"string\", \"default\": null}]}";
 
 /// A registry that needs a login. It stops when it is dropped.

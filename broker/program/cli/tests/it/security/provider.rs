@@ -44,7 +44,7 @@ impl Provider {
     }
 }
 
-/// Its rejection repeats the code, which the broker must not pass on.
+/// Answers a request as the provider. A rejection repeats the code, which the broker must not pass on.
 fn respond(mut stream: &TcpStream, description: &Value, id_tokens: &Receiver<String>) {
     let mut input = BufReader::new(stream);
     let mut head = String::new();

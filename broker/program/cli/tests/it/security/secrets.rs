@@ -118,7 +118,7 @@ async fn through_provider(broker: &Broker<'_>, provider: &Provider, responses: &
     secrets
 }
 
-/// Without the attributes of a cookie.
+/// The value of a response header, without the attributes of a cookie.
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers()[name].to_str().expect("text").split(';').next().expect("a first part").to_owned()
 }

@@ -130,7 +130,7 @@ impl<'a> User<'a> {
         said
     }
 
-    /// The same, repeated until the coordinators have answered each read in time.
+    /// Repeats [`read_everywhere`](Self::read_everywhere) until the coordinators have answered each read in time.
     async fn read_with_counts(&self, result: &str) -> Vec<(String, String)> {
         let wait = Wait::patient();
         loop {

@@ -15,7 +15,7 @@ pub(crate) struct Member<'h> {
     pub(crate) group: String,
     pub(crate) id: String,
     pub(crate) cursor: String,
-    /// Its last response, without the records.
+    /// The member's last response, without the records.
     pub(crate) last: Value,
 }
 
@@ -78,7 +78,7 @@ impl<'h> Member<'h> {
         self.harness.send(self.request(Method::DELETE, "")).await
     }
 
-    /// Its state in the last response.
+    /// The member's state in the last response.
     pub(crate) fn state(&self) -> &str {
         self.last["state"].as_str().expect("a state")
     }

@@ -11,14 +11,14 @@ use crate::modules;
 use crate::redrive::redrive;
 use crate::secured::Secured;
 
-/// Its module counts the records of each key, and its timers write to `alerts`.
+/// A processor whose module counts the records of each key, and whose timers write to `alerts`.
 fn counter([source, sink, alerts, module]: [&str; 4]) -> Value {
     let mut document = document(source, sink, json!([]));
     document["stateful"] = json!({ "module": module, "outputs": { "alerts": { "topic": alerts } } });
     document
 }
 
-/// The same with a transform.
+/// A processor with a transform that has the output `alerts`.
 fn router([source, sink, alerts, module]: [&str; 4]) -> Value {
     document(source, sink, json!([{ "transform": { "module": module, "outputs": { "alerts": { "topic": alerts } } } }]))
 }

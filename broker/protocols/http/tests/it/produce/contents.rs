@@ -24,7 +24,7 @@ enum Door {
 
 /// What a body becomes.
 enum Expected {
-    /// So many records, and these dead letters.
+    /// This many records, and these dead letters.
     Split(u64, &'static [&'static [u8]]),
     /// One dead letter with the whole body.
     Whole,

@@ -10,7 +10,7 @@ use super::{expect, put, record, register, result, send, with, with_field};
 use crate::harness::Harness;
 
 const OUTER: &str = "syntax = 'proto3'; message Outer { map<string, string> m = 1; message A { int32 a = 1; } message B { int32 b = 1; } }";
-/// As Java prints the descriptor of a generated class.
+/// A schema as Java prints it from the descriptor of a generated class.
 const OUTER_OF_JAVA: &str = r#"syntax = "proto3"; message Outer { repeated .Outer.MEntry m = 1;
     message MEntry { option map_entry = true; string key = 1; string value = 2; } message A { int32 a = 1; } message B { int32 b = 1; } }"#;
 

@@ -11,7 +11,7 @@ use crate::raw::PATIENCE;
 use crate::read::users::{Loss, User, new_token};
 use crate::secured::Secured;
 
-/// It stays just below the limit of the work for one record.
+/// An expression that stays just below the work limit for one record.
 const HEAVY: &str = "LEN(REGEXP_REPLACE(RPAD('a', n, 'a'), '.*[^a]|a', ''))";
 
 async fn run_as(node: &Secured, user: &User, sql: &str) -> Answer {

@@ -9,9 +9,9 @@ use super::{Shop, from_page, get, open_socket, result, subscribe};
 use crate::raw::PATIENCE;
 use crate::sql::{lines, produce, run};
 
-/// In the keys, the values, the names of fields and the headers of shop 8.
+/// A string that occurs in the keys, the values, the field names and the headers of shop 8.
 const MARKER: &str = "MARKER";
-/// Only in the key of a row of shop 7, which no query selects.
+/// A string that occurs only in the key of a row of shop 7, which no query selects.
 const OWN_KEY: &str = "unselected";
 const TOPICS: [&str; 4] = ["sales", "orders", "loose", "clicks"];
 

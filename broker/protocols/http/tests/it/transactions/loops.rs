@@ -15,7 +15,7 @@ enum Death {
     None,
     AfterProduce,
     AfterOffsets,
-    /// It has sent its commit and does not know the result.
+    /// The client has sent its commit and does not know the result.
     AfterCommit,
 }
 

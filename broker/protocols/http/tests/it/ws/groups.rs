@@ -16,7 +16,7 @@ use crate::transactions::{add_offsets, end, group_offsets, transaction};
 struct Peer {
     client: Client,
     subscribed: Value,
-    /// Its last `rebalance`, or its `subscribed`.
+    /// The peer's last `rebalance`, or its `subscribed`.
     membership: Value,
     cursor: String,
 }

@@ -38,7 +38,7 @@ async fn begin(engine: &Engine, topic: &str, text: &str) -> TransactionHandle {
     begin_with(engine, topic, text, vec![record(text, text)]).await
 }
 
-/// From the topic `in` to a topic with the processor's name.
+/// A processor from the topic `in` to a topic with the processor's name.
 fn processor(sink: &str, operator: Option<OperatorSpec>) -> ProcessorSpec {
     ProcessorSpec {
         sources: vec![SourceSpec::new(name("in"), StartPosition::Earliest)],

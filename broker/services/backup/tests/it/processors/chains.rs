@@ -11,9 +11,9 @@ use levada_soak::quick_or_full;
 
 use super::*;
 
-/// It has two stages, and subtracts the old rows of a table.
+/// A query that has two stages, and subtracts the old rows of a table.
 const SIZES: &str = "CREATE TABLE sizes AS SELECT n, COUNT(*) AS customers FROM totals GROUP BY n;";
-/// Its stages form a tree, and the last one has no state.
+/// A query whose stages form a tree. The last stage has no state.
 const TREE: &str = "SELECT cust, COUNT(*) AS n FROM orders GROUP BY cust
     UNION ALL SELECT cust, id FROM orders QUALIFY ROW_NUMBER() OVER (PARTITION BY cust ORDER BY id DESC) <= 2";
 /// Each persistent result, and the same from the sources.

@@ -15,7 +15,7 @@ use crate::support::*;
 const TIER: &str = "remote.storage.enable";
 const TABLE: &str = "iceberg.enable";
 
-/// As without `--store-url`.
+/// Configures object storage as if `--store-url` were not given.
 fn use_default_store(options: &mut EngineOptions) {
     options.store.as_mut().expect("a store").has_url = false;
 }

@@ -86,7 +86,7 @@ fn event(text: &str) -> ProduceRecord {
     ProduceRecord { timestamp: Some(Timestamp(time.parse().expect("a number"))), ..record(key, value) }
 }
 
-/// From `a` and `b` to `out`, with these further members.
+/// A definition from `a` and `b` to `out`, with these further fields.
 fn document(mut more: Value) -> ProcessorSpec {
     more["sources"] = json!([{"topic": "a"}, {"topic": "b"}]);
     parsed(&more)

@@ -324,7 +324,7 @@ impl File for Faulty<Arc<dyn File>> {
     }
 }
 
-/// Also returns the fault of the disk, which the test can change.
+/// Restarts the broker on a faulty disk. Also returns the disk's fault, which the test can change.
 fn restart_on_faulty_disk(broker: &Broker, fault: Option<Fault>) -> (Broker, Arc<Mutex<Option<Fault>>>) {
     let disk = broker.disk.restart();
     let fault = Arc::new(Mutex::new(fault));

@@ -31,7 +31,7 @@ pub(super) enum Step {
 pub(super) struct Source {
     pub(super) name: String,
     pub(super) is_table: bool,
-    /// With their parentheses.
+    /// The columns, with their parentheses.
     pub(super) columns: Option<String>,
     /// The text after `mirrored`.
     pub(super) database_types: Option<String>,

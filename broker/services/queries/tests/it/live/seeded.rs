@@ -20,7 +20,7 @@ use crate::support::{Cluster, Node, record_at};
 /// The steps in which each kind of event has its turn.
 const ROUND_STEPS: usize = 12;
 const VIEWERS: usize = 8;
-/// So little that a few indexes fill it.
+/// A memory limit so small that a few indexes fill it.
 const SQL_MEMORY_BYTES: u64 = 4 << 20;
 
 /// The tiles of a dashboard. Those with `ORDER BY` leave no ties. A term between `[` and `]` is hidden from the
@@ -51,7 +51,7 @@ const TILES: [&str; 23] = [
     "SELECT i.g, k.name FROM items i JOIN kinds k ON i.c = k.c WHERE [i.shop = 1] AND [i.ts <= NOW()]",
 ];
 
-/// For the views `s` and `t`.
+/// Conditions for the views `s` and `t`.
 const CONDITIONS: [&str; 8] = [
     "shop = 0",
     "shop IN (1, 2)",

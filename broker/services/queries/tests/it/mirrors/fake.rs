@@ -24,7 +24,7 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use crate::support::{Cluster, Node};
 
-/// It names a host, which only some readers may learn.
+/// An error cause that names a host, which only some readers may learn.
 pub(super) const CAUSE: &str = "db.example refuses the connection";
 
 /// The table, the key, and the new row. `null` deletes the row.
@@ -72,13 +72,13 @@ impl FakeMirror {
         node.queries.set_mirror_progress(Arc::<Self>::downgrade(self));
     }
 
-    /// For the next commit. Returns the change that declares them.
+    /// Sets a table's columns for the next commit. Returns the change that declares them.
     pub(super) fn set_columns(&self, table: &str, columns: &[&str]) -> MirrorChange {
         let columns: Vec<_> = columns.iter().map(|column| (*column, Type::BigInt)).collect();
         self.set_typed_columns(table, &["id"], &columns)
     }
 
-    /// The same with other keys, which are `BIGINT`s, and other types.
+    /// Like [`set_columns`](Self::set_columns), with other keys, which are `BIGINT`s, and other column types.
     pub(super) fn set_typed_columns(&self, table: &str, keys: &[&str], columns: &[(&str, Type)]) -> MirrorChange {
         let columns = keys.iter().map(|key| (*key, Type::BigInt)).chain(columns.iter().cloned());
         let columns = columns.map(|(column, sql_type)| MirroredColumn {

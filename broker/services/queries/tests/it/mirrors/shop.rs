@@ -11,7 +11,7 @@ pub(super) const TABLES: [(&str, &[&str]); 3] =
     [("orders", &["shop", "total", "stamp"]), ("items", &["shop", "parent", "amount"]), ("members", &["shop"])];
 pub(super) const SUMS: &str = "SELECT (SELECT SUM(total) FROM orders) AS a, (SELECT SUM(amount) FROM items) AS b, \
     (SELECT MAX(stamp) FROM orders) AS c";
-/// For a ticket.
+/// A query for a ticket: the orders of the shop of member 0.
 pub(super) const OF_MEMBER: &str =
     "SELECT id AS a, total AS b, stamp AS c FROM orders WHERE shop IN (SELECT shop FROM members WHERE id = 0)";
 const SHOPS: usize = 3;
@@ -21,8 +21,8 @@ pub(super) type Rows = Vec<[i64; 3]>;
 /// A query, and its result.
 pub(super) type Case = (&'static str, fn(&Shop) -> Rows);
 
-/// They read all rows, and the rows with keys, with a value, with one of two values, and with the first ranks. A join
-/// looks keys up, and the last one reads a table as a stream.
+/// The queries read all rows, and the rows with keys, with a value, with one of two values, and with the first ranks. A
+/// join looks keys up, and the last one reads a table as a stream.
 pub(super) const CASES: [Case; 7] = [
     (SUMS, Shop::sums),
     (
@@ -71,7 +71,7 @@ pub(super) struct Shop {
 struct Order {
     shop: i64,
     stamp: i64,
-    /// Those of its two items.
+    /// The amounts of the order's two items.
     amounts: [i64; 2],
 }
 

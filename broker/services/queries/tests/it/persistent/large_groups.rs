@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::{at_rest, called, crash, current, results, run_for, total};
 use crate::support::{Cluster, Node, on_one_node, record_at, rows_of, set_streams_memory, sql_request};
 
-/// So the values are read from state files too.
+/// A memory limit below the size of the state, so that values are read from state files too.
 const LESS_THAN_THE_STATE: u64 = 4 << 20;
 const VIEWS: &str = "CREATE STREAM v (page STRING, u STRING) WITH (PARTITIONS=1)";
 const COUNTS: &str = "SELECT page, COUNT(*) AS views, COUNT(DISTINCT u) AS users FROM v";
@@ -31,7 +31,7 @@ fn counts(views: usize, users: usize) -> Value {
     json!({ "page": "home", "views": views, "users": users })
 }
 
-/// Without the bounds of their windows.
+/// Returns the rows without the bounds of their windows.
 fn only_counts<'a>(rows: impl IntoIterator<Item = &'a Value>) -> Vec<Value> {
     rows.into_iter().map(|row| json!({ "page": row["page"], "views": row["views"], "users": row["users"] })).collect()
 }

@@ -35,7 +35,7 @@ async fn read(node: &Node, view: &str, column: &str) -> (Value, String) {
     (rows_of(&lines).iter().map(|row| row["x"].clone()).collect(), warnings_of(&lines).join("; "))
 }
 
-/// It also works with logins.
+/// Runs SQL as the operator, which also works with authentication on.
 async fn as_operator(node: &Node, sql: &str) -> Vec<Value> {
     node.try_sql(&Principal::operator(), sql_request(sql)).await.expect(sql)
 }

@@ -18,7 +18,7 @@ const WAVE_MS: usize = 1_000;
 const WAVE_RECORDS: usize = 20;
 /// The bounds of a stream-stream join.
 const WITHIN_MS: (i64, i64) = (150, 400);
-/// With these sizes, a part of the state is evicted.
+/// With this memory limit and padding, a part of the state is evicted.
 const MEMORY_BYTES: u64 = 32 << 10;
 const PAD_BYTES: usize = 1_500;
 

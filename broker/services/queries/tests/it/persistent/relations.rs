@@ -47,7 +47,7 @@ pub(crate) const QUERIES: [(&str, &str); 14] = [
     ),
 ];
 
-/// Without the bounds that `*` adds to a table with windows.
+/// The rows as sorted strings, without the bounds that `*` adds to a table with windows.
 fn sorted(rows: impl IntoIterator<Item = Value>) -> Vec<String> {
     let mut texts = Vec::new();
     for mut row in rows {

@@ -17,7 +17,7 @@ use super::{lines_until_quiet, next_lines, query_of, run_as};
 use crate::support::{Cluster, Node, rows_of};
 
 const MARKER: &str = "MARKER";
-/// Its row and its note are rewritten all the time, but it never moves.
+/// A card whose row and note are rewritten all the time, but that never moves.
 const BUSY_CARD: u32 = 0;
 /// The cards from 1 up to here leave and come back.
 const LAST_RETURNING_CARD: u32 = 3;
@@ -39,7 +39,7 @@ const QUERIES: [&str; 8] = [
 ];
 
 const PEOPLE: u32 = 8;
-/// Its cards never move, and always have a person.
+/// A team whose cards never move, and always have a person.
 const ASSIGNING_TEAM: u32 = 9;
 const ASSIGNED_CARDS: [u32; 2] = [101, 102];
 
@@ -67,7 +67,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Also returns the node of the bearer.
+    /// Creates the topics and their writer. Also returns the node of the bearer.
     async fn start(cluster: &Cluster, has_identical_notes: bool) -> (Self, Node) {
         let mut leaders = BTreeMap::new();
         let mut ids = Vec::new();
@@ -93,7 +93,7 @@ impl Writer {
         (writer, cluster.node(cluster.other_than(&ids)))
     }
 
-    /// It never returns.
+    /// Moves cards between teams, and never returns.
     async fn move_cards(&self) {
         for round in 0.. {
             let card = 1 + round % LAST_RETURNING_CARD;

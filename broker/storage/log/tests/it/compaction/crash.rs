@@ -122,7 +122,7 @@ pub(super) fn holds(disk: &SimStorage, trace: &Trace) -> Result<(), String> {
     Ok(())
 }
 
-/// It can be compacted like any other, and nothing is lost by that.
+/// Checks that the log can be compacted like any other, and that compaction loses nothing.
 fn goes_on(disk: &SimStorage, trace: &Trace) -> Result<(), String> {
     let (mut log, _) = reopen(disk)?;
     if log.marks().log_end > Offset(0) {
@@ -159,7 +159,7 @@ fn is_whole(log: &PartitionLog, trace: &Trace) -> Result<(), String> {
     Ok(())
 }
 
-/// Without its snapshots, too, a repeat of the producer's last batch is known.
+/// Checks that the log recognises a repeat of the producer's last batch, even without its snapshots.
 fn knows_the_producer(disk: &SimStorage, trace: &Trace, end: u64) -> Result<(), String> {
     let disk = disk.restart();
     disk.paths().iter().filter(|path| path.ends_with(".snapshot")).for_each(|path| disk.remove(path));

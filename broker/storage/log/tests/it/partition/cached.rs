@@ -26,7 +26,7 @@ fn first_segment(path: &Path) -> Arc<dyn File> {
     DiskStorage.open_existing(&segment_files(path).expect("they are listed")[0].path).expect("it exists")
 }
 
-/// Not every file system can read without waiting.
+/// Whether the file system can read without waiting. Not all of them can.
 fn has_cached_reads(path: &Path) -> bool {
     first_segment(path).read_cached_at(&mut [0], 0)
 }

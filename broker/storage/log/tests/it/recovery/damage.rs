@@ -16,7 +16,7 @@ use super::{DIR, disk, open, options};
 pub(super) enum Left {
     /// The process was killed.
     Killed,
-    /// It was closed, and the clean-shutdown marker is trusted.
+    /// The log was closed, and the clean-shutdown marker is trusted.
     Closed,
 }
 

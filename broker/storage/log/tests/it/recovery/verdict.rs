@@ -71,7 +71,7 @@ pub(super) fn after_power_cut(disk: &SimStorage, model: &Model, faults: PlantedF
     Ok(())
 }
 
-/// From the log start to its end the log gives exactly the model's batches, by every way to read them.
+/// Checks that every way to read the log, from its start to its end, gives exactly the model's batches.
 fn holds_all(log: &PartitionLog, model: &Model) -> Result<(), String> {
     let marks = log.marks();
     let expected = model.between(marks.log_start, marks.log_end);

@@ -113,7 +113,7 @@ impl Pair {
         }
     }
 
-    /// The same replicas after their processes were killed.
+    /// Returns a copy of these replicas after their processes were killed.
     pub(super) fn fork(&self) -> Self {
         Self {
             replicas: [0, 1].map(|which| Replica::new(self.replicas[which].disk.restart(), self.plant)),

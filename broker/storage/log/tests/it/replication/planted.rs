@@ -6,7 +6,7 @@ use super::agreement::{SEEDS, agree};
 use super::crash::{diverged, every_cut};
 use super::pair::Plant;
 
-/// The same seeds find nothing without the fault.
+/// Checks that the seeds find a planted bug. The same seeds find nothing without it.
 fn is_found(plant: Plant) {
     agree(SEEDS, false, plant).expect_err("the fault goes unnoticed");
 }

@@ -20,7 +20,7 @@ struct Trace {
 enum Life {
     Syncs,
     Compacts,
-    /// It rolls without syncs, and the stages of its settlements lie between the appends.
+    /// The log rolls without syncs, and the stages of its settlements lie between the appends.
     SettlesBeside,
 }
 
@@ -214,7 +214,7 @@ fn after_a_power_cut_across_unsynced_rolls_transactions_are_as_the_batches_say()
     every_cut_of(Life::SettlesBeside, PlantedFaults::default()).unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Of a log that was compacted: no aborted or undecided record is read, and of each key the newest one that counts is.
+/// Checks a compacted log: no aborted or undecided record is read, and each key's newest record that counts is read.
 fn is_compacted_right(disk: &SimStorage, trace: &Trace) -> Result<(), String> {
     let log = open(disk);
     let marks = log.marks();

@@ -13,7 +13,7 @@ const REMEMBERED: usize = 5;
 pub(crate) struct Entry {
     pub(crate) header: BatchHeader,
     pub(crate) marker: Option<Marker>,
-    /// Those that are left.
+    /// The records that are left in the batch.
     pub(crate) records: Vec<RecordRef>,
 }
 
@@ -259,7 +259,7 @@ impl History {
         Ok(())
     }
 
-    /// Of any range the list has each transaction whose batches are still there, and no other.
+    /// Checks that the list for any range has each aborted transaction whose batches are still there, and no other.
     fn is_listed(&self, reader: &LogReader, start: Offset, end: Offset) -> Result<(), String> {
         let naive = self.aborted();
         let all = reader.read(start, usize::MAX, end).map_err(|error| format!("read: {error}"))?;

@@ -88,7 +88,7 @@ async fn json(body: Bytes) -> impl IntoResponse {
     }
 }
 
-/// Also writes the body to the end of a file, as any broker must before it responds.
+/// Like [`json`], but first appends the body to a file, as any broker must before it responds.
 async fn stored_json(State(sink): State<Arc<Sink>>, body: Bytes) -> impl IntoResponse {
     sink.append(&body);
     json(body).await

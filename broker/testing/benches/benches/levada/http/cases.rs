@@ -417,7 +417,7 @@ pub(crate) fn ws_push(setting: &Setting<'_>) {
     }
 }
 
-/// From a produce through one WebSocket to the push through others, at 1,000 records a second.
+/// Measures the time from a produce through one WebSocket to the push through others, at 1,000 records a second.
 pub(crate) fn ws_latency(setting: &Setting<'_>) {
     let levada = Server::levada(&setting.fresh("levada"));
     for durability in ["page-cache", "fsync"] {

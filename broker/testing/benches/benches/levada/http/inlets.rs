@@ -20,9 +20,9 @@ const BODY_BYTES: usize = 1024;
 
 #[derive(Clone, Copy)]
 enum Sender {
-    /// Its id and its type are headers.
+    /// An event's id and type are in headers.
     GitHub,
-    /// Its id and its type are in the body.
+    /// An event's id and type are in the body.
     Stripe,
     Values,
 }

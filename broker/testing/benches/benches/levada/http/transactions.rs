@@ -49,7 +49,7 @@ enum Step {
 /// A producer that begins, sends one request of records and commits, repeatedly. What is measured is the commit.
 struct Transactional {
     body: Vec<u8>,
-    /// From the last response.
+    /// The producer from the last response.
     producer: Vec<u8>,
     transaction: String,
     step: Step,

@@ -6,7 +6,7 @@ use levada_model::Timestamp;
 use super::Size;
 use super::loads::{Load, Table, compare};
 
-/// With an open page.
+/// The number of customers with an open page.
 const CUSTOMERS: u64 = 50;
 const USERS: u64 = 1_000;
 const ROOMS_OF_TEAM: u64 = 5;

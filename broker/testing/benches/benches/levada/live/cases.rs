@@ -42,7 +42,7 @@ pub(super) fn many_customers(size: Size) {
     print_comparison(&what, &delays, POLLING, &[their_delays]);
 }
 
-/// The same dashboards from both servers, with each kind of join.
+/// Serves the same dashboards from both servers, with each kind of join.
 pub(super) fn beside_polling(size: Size) {
     let count = size.of(1_000);
     let shops = Shops { count, hits: 1_000 * count, orders: 100 * count, products: size.of(20_000) };

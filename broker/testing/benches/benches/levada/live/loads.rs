@@ -25,9 +25,9 @@ pub(super) struct Load {
     pub(super) update: Option<&'static str>,
     /// PostgreSQL's.
     pub(super) indexes: String,
-    /// Those with an open page. Each write changes all queries of its customer's viewers.
+    /// The customers with an open page. Each write changes all queries of its customer's viewers.
     pub(super) customers: u64,
-    /// Of each customer. The viewer with the number `n` belongs to the customer `n % customers`.
+    /// The viewers of each customer. The viewer with the number `n` belongs to the customer `n % customers`.
     pub(super) viewers: u64,
     /// Each `?` is the number of the viewer.
     pub(super) queries: Vec<String>,

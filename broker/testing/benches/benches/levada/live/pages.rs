@@ -17,7 +17,7 @@ use crate::measuring::broker::Broker;
 use crate::measuring::temporary_dir;
 use crate::viewers::queries::{PING_INTERVAL, fill, next_frame};
 
-/// So many pages open at the same time.
+/// The number of pages that open at the same time.
 const OPENING_PAGES: usize = 50;
 
 /// What the orders are, which decides how they are joined with their products.
@@ -94,7 +94,7 @@ impl Pages {
         })
     }
 
-    /// The same for a page with each ticket. The names of its queries are their numbers.
+    /// Opens a page with each ticket. The names of its queries are their numbers.
     pub(super) fn open_tickets(broker: &Broker, tickets: &[String], queries: usize) -> Self {
         Self::open_sockets(broker, tickets.len() as u64, &|page| {
             let requests = (0..queries).map(|index| json!({ "name": index.to_string() }));
@@ -130,7 +130,7 @@ impl Pages {
         Self { tasks, _runtime: runtime, seen }
     }
 
-    /// The same for the live form of some tiles.
+    /// Like [`open`](Self::open), for the live form of some tiles.
     pub(crate) fn open_live(broker: &Broker, shops: u64, tiles: &[&str]) -> Self {
         Self::open(broker, shops, &tiles.iter().map(|sql| format!("LIVE {sql}")).collect::<Vec<_>>(), None)
     }

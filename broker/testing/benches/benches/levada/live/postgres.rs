@@ -70,7 +70,7 @@ impl Connection {
         }
     }
 
-    /// For a table that it has filled. `rows` are JSON objects with commas between them.
+    /// Inserts rows into a table that is already filled. `rows` are JSON objects with commas between them.
     pub(super) fn insert(&mut self, table: &str, rows: &str) {
         self.run(&format!("EXECUTE add_{table}('[{rows}]')"));
     }

@@ -54,7 +54,7 @@ pub(super) struct Delays {
 
 #[derive(Default)]
 struct DelayState {
-    /// By shop and column: the value that shows each write, and the planned time of that write.
+    /// The pending writes by shop and column: the value that shows each write, and its planned time.
     waiting: HashMap<(u64, String), VecDeque<(u64, Instant)>>,
     times_ms: Vec<f64>,
 }

@@ -22,7 +22,7 @@ impl Broker {
         Self::start_program(program(), dir, flags)
     }
 
-    /// As [`start`](Self::start), with any build of the program.
+    /// Like [`start`](Self::start), with any build of the binary.
     pub(crate) fn start_program(command: Command, dir: &Path, flags: &[&str]) -> Self {
         // The client comes first, so that a request can follow the start at once.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -45,7 +45,7 @@ impl Broker {
         answer
     }
 
-    /// The same for a response in JSON; null if it is empty.
+    /// Like [`text`](Self::text), but parses the response as JSON; null if it is empty.
     pub(crate) fn ask(&self, method: Method, path: &str, kind: &str, body: Vec<u8>) -> Value {
         serde_json::from_str(&self.text(method, path, kind, body)).unwrap_or_default()
     }

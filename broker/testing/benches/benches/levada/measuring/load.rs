@@ -92,7 +92,7 @@ pub(crate) fn run_sources(server: &Server, sources: Vec<Box<dyn RequestSource>>,
     measure(server, None, sources, duration)
 }
 
-/// As [`run`], with one request, over TLS.
+/// Like [`run`], with one request, over TLS.
 pub(crate) fn run_over_tls(
     server: &Server,
     authority: &Arc<TestAuthority>,

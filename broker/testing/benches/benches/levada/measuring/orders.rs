@@ -41,9 +41,9 @@ pub(crate) struct Count {
 
 /// The times in which a customer has no order.
 pub(crate) struct Silences {
-    /// Those that a later order has ended.
+    /// The silences that a later order has ended.
     pub(crate) ended: u64,
-    /// Those that last to the last order of all.
+    /// The silences that last until the last order of all.
     pub(crate) lasting: u64,
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn batches(values: &[String], key: KeyField) -> Vec<u8> {
     })
 }
 
-/// The same for any items. `record` returns the time, the key and the value.
+/// Like [`batches`], for any items. `record` returns the time, the key and the value.
 pub(crate) fn to_batches<T>(items: &[T], record: impl Fn(&T) -> (u64, [String; 2])) -> Vec<u8> {
     let mut body = Vec::new();
     for items in items.chunks(BATCH_RECORDS) {

@@ -88,7 +88,7 @@ impl Postgres {
         Connection { output: BufReader::new(child.stdout.take().expect("it was asked for")), child }
     }
 
-    /// Of the main process and of all its children, also those that have ended.
+    /// The CPU time of the main process and of all its children, including those that have ended.
     pub(crate) fn cpu_seconds(&self) -> f64 {
         let file = std::fs::read_to_string(self.dir.path().join("data/postmaster.pid")).expect("it runs");
         let main = file.lines().next().expect("its first line is the process");

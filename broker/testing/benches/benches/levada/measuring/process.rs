@@ -40,7 +40,7 @@ impl Server {
         Self::serve(program(), dir, &[])
     }
 
-    /// As [`levada`](Self::levada), with any build of the program, and with flags.
+    /// Like [`levada`](Self::levada), with any build of the binary, and with flags.
     pub(crate) fn serve(mut command: Command, dir: &Path, flags: &[&str]) -> Self {
         command.args(["serve", "--output", "json", "--log-level", "off"]).env("LEVADA_LISTEN", "127.0.0.1:0");
         Self::spawn(command.arg("--data-dir").arg(dir).args(flags), |line: &str| {
@@ -70,7 +70,7 @@ impl Server {
         read_cpu_seconds(self.child.id(), OWN_TIMES)
     }
 
-    /// The same with the ended processes that it or the bench has started, such as compilers and commands.
+    /// The CPU time of the server, plus ended children of it or of the benchmark, such as compilers and commands.
     pub(crate) fn cpu_seconds_with_tools(&self) -> f64 {
         self.cpu_seconds()
             + read_cpu_seconds(self.child.id(), CHILD_TIMES)
@@ -128,7 +128,7 @@ impl Drop for Server {
     }
 }
 
-/// Of any process, without its children.
+/// The CPU time of any process, without its children.
 pub(crate) fn cpu_seconds_of(pid: u32) -> f64 {
     read_cpu_seconds(pid, OWN_TIMES)
 }

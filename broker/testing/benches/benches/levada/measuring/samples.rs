@@ -13,7 +13,7 @@ impl Samples {
         Self(rounds.iter().map(figure).collect())
     }
 
-    /// For a measurement that runs only once.
+    /// The samples of a measurement that runs only once.
     pub(crate) fn single(figure: f64) -> Self {
         Self(vec![figure])
     }

@@ -15,7 +15,7 @@ use crate::measuring::process::cpu_seconds_of;
 use crate::measuring::samples::{Samples, measure_interleaved};
 use crate::measuring::table;
 
-/// Its fourth table has no key.
+/// The mirrored tables of pgbench. Its fourth table has no key.
 const PGBENCH_TABLES: &str = "pgbench_accounts, pgbench_tellers, pgbench_branches";
 /// A transaction of `pgbench` updates one row in each of these tables.
 const CHANGES_OF_TRANSACTION: f64 = 3.0;

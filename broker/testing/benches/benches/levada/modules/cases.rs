@@ -147,7 +147,7 @@ fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, u
     Throughput { a_second: all as f64 / seconds, a_cpu_second: all as f64 / cpu }
 }
 
-/// From the first byte of an upload to the first record that has passed the module in a processor.
+/// Measures the time from the first byte of an upload to the first record that has passed the module in a processor.
 pub(crate) fn upload(setting: &Setting<'_>) {
     let broker = Broker::start(&setting.fresh("upload"), &[]);
     create(&broker, "in", 1, json!({}));
@@ -173,12 +173,12 @@ pub(crate) fn upload(setting: &Setting<'_>) {
     table::figure(&format!("upload of {kib} KiB to its first record through a processor"), &text);
 }
 
-/// The same module with a custom section of its own, so that it is another.
+/// Adds a custom section to a module, so that it counts as another module.
 fn marked(wasm: &[u8], mark: u32) -> Vec<u8> {
     [wasm, &[0, 5, 0], &mark.to_le_bytes()].concat()
 }
 
-/// From the start of the program until it is ready, with and without modules that it knows.
+/// Measures the time from the start of the binary until it is ready, with and without modules that it knows.
 pub(crate) fn start(setting: &Setting<'_>) {
     let with = setting.fresh("start-with");
     let without = setting.fresh("start-without");

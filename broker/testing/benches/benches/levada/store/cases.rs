@@ -24,7 +24,7 @@ const CACHE_BYTES: usize = 256 << 20;
 const LARGE_TOPICS: [&str; 4] = ["a", "b", "c", "d"];
 const LARGE_PARTITION_RECORDS: u64 = 68_000;
 
-/// From the first request to the last record, each time after a start.
+/// Measures a cold read from the first request to the last record, each time after a start.
 pub(crate) fn cold_reader(rounds: u64) {
     let site = Site::with_store();
     site.make_cold_topic(COLD_RECORDS);
@@ -42,7 +42,7 @@ pub(crate) fn cold_reader(rounds: u64) {
     }
 }
 
-/// From the setting until the table has committed all records of four partitions.
+/// Measures the time from enabling the table until it has committed all records of four partitions.
 pub(crate) fn table_rate(rounds: u64) {
     let site = Site::with_store();
     let node = site.start(&[]);

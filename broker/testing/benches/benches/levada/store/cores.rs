@@ -3,8 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// From now on, this thread runs only while no usual thread wants its core. That is for work that another machine would
-/// do.
+/// Makes this thread run only while no normal thread wants its core. That is for work that another machine would do.
 pub(crate) fn use_idle_cores() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     {

@@ -53,7 +53,7 @@ impl Site {
         Node(Broker::start_program(command, self.dir.path(), &flags))
     }
 
-    /// As [`S3::traffic`].
+    /// The bytes counted by [`S3::traffic`], or zeros without S3.
     pub(crate) fn traffic(&self) -> [u64; 2] {
         self.s3.as_ref().map_or([0; 2], S3::traffic)
     }
@@ -69,7 +69,7 @@ impl Site {
 }
 
 impl Node {
-    /// Its records never expire.
+    /// Creates a topic whose records never expire.
     pub(crate) fn create(&self, topic: &str, partitions: u64, mut config: Value) {
         config["retention.ms"] = json!(-1);
         self.0.json(Method::POST, "/v1/topics", &json!({ "name": topic, "partitions": partitions, "config": config }));

@@ -25,7 +25,7 @@ use super::cores::use_idle_cores;
 pub(crate) const URL: &str = "s3://bench/levada";
 const DELAY: Duration = Duration::from_millis(30);
 
-/// It serves on loopback until it is dropped.
+/// An S3 server that serves on loopback until it is dropped.
 pub(crate) struct S3 {
     pub(crate) endpoint: String,
     bucket: Arc<Bucket>,

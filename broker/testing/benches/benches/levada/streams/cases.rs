@@ -184,7 +184,7 @@ pub(crate) fn commit(setting: &Setting<'_>) {
     table::figure(&what, &format!("p50 at most {p50:.0} ms, p99 at most {p99:.0} ms"));
 }
 
-/// From the start of the program after kill -9 until it has all open windows again: one for each record.
+/// Measures the time from a start after kill -9 until all open windows are restored: one for each record.
 pub(crate) fn restore(setting: &Setting<'_>) {
     let mut broker = start(setting.dir);
     create(&broker, "in", 1);
@@ -214,7 +214,7 @@ pub(crate) fn restore(setting: &Setting<'_>) {
     table::figure(&format!("start after kill -9 with {} open windows", setting.records), &figure);
 }
 
-/// The same count in more and more partitions.
+/// Measures the same count with more and more partitions.
 pub(crate) fn tasks(setting: &Setting<'_>) {
     for partitions in [1, 100, 1000] {
         let loaded = Loaded::keyed(&setting.dir.join(partitions.to_string()), setting, partitions);
@@ -234,7 +234,7 @@ impl Loaded {
         Self { broker, values, partitions: 1, rounds: setting.rounds }
     }
 
-    /// With each order in the partition of its customer.
+    /// Loads a broker with each order in the partition of its customer.
     fn keyed(dir: &Path, setting: &Setting<'_>, partitions: u32) -> Self {
         let broker = start(dir);
         let values = orders::values(0..setting.records);

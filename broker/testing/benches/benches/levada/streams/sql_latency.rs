@@ -18,7 +18,7 @@ const SILENCE: Duration = Duration::from_millis(150);
 const HEAVY_QUERY: &str =
     "SELECT shop, COUNT(*) AS n, COUNT(DISTINCT customer) AS customers FROM orders GROUP BY shop ORDER BY n";
 
-/// From the start of a produce until a push query has delivered its row. The ratio is that of p50.
+/// Measures the time from the start of a produce until a push query has delivered its row. The ratio is that of p50.
 pub(crate) fn push(setting: &Setting<'_>) {
     let broker = cases::start(setting.dir);
     let (runtime, client) = connect(&broker);

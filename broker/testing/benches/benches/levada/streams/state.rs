@@ -170,7 +170,7 @@ impl Run {
         }
     }
 
-    /// As [`add`](Self::add), with a check of the counts.
+    /// Like [`add`](Self::add), but also checks the counts.
     fn count(&mut self, input: &Input) -> Cost {
         let cost = self.add(input);
         self.check_counts(input);

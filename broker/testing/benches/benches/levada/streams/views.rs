@@ -15,7 +15,7 @@ const QUERY: &str = "SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM o
 /// The time between two requests of the producer.
 const PERIOD: Duration = Duration::from_millis(50);
 const REQUESTS: u64 = 100;
-/// So many records come first, so that nearly all of the 10,000 groups exist.
+/// This many records come first, so that nearly all of the 10,000 groups exist.
 const EARLIER_RECORDS: u64 = 50_000;
 
 /// Both times include the producer's requests.

@@ -343,12 +343,12 @@ fn cluster() -> Vec<Row> {
     }
 }
 
-/// For a call that omits what the principal may not see.
+/// Checks the result of a call that omits what the principal may not see.
 fn shows<T, E: Debug>(result: Result<T, E>, has_it: impl FnOnce(&T) -> bool) -> Result<(), String> {
     if has_it(&result.map_err(|error| format!("{error:?}"))?) { Ok(()) } else { Err(OMITTED.to_owned()) }
 }
 
-/// For a call that cannot succeed on a single node.
+/// Checks the error of a call that cannot succeed on a single node.
 fn fails_with<T, E: Debug>(result: Result<T, E>, variant: &str) -> Result<(), String> {
     match result.map_err(|error| format!("{error:?}")) {
         Err(error) if error.starts_with(variant) => Ok(()),
@@ -468,7 +468,7 @@ fn dry_run() -> DryRun {
     }
 }
 
-/// With a topic for late records, and the usual one for dead letters.
+/// A counting processor with a topic for late records, and the usual one for dead letters.
 fn with_all_outputs() -> ProcessorSpec {
     let window = Some(WindowSpec { shape: WindowShape::Tumbling { size_ms: 10 }, grace_ms: 0, offset_ms: 0 });
     let operator = counting().operator.map(|count| OperatorSpec { window, late: Some(name("late")), ..count });

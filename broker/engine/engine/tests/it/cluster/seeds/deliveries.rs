@@ -39,7 +39,7 @@ pub(super) enum End {
 
 pub(super) struct Deliveries {
     rules: QueueRules,
-    /// By partition and offset, and then by delivery count.
+    /// The deliveries by partition and offset, and then by delivery count.
     records: BTreeMap<(u32, u64), BTreeMap<u32, Delivery>>,
     /// The number of ends that have no final response yet.
     unanswered: usize,
@@ -52,7 +52,7 @@ struct Delivery {
     received: Instant,
     /// The lock lasts at least until then, unless the worker ends it.
     locked_until: Instant,
-    /// With the time of its first request.
+    /// How the worker has ended the delivery, with the time of its first request.
     end: Option<(End, Instant)>,
     confirmed: Option<Instant>,
 }

@@ -122,7 +122,7 @@ impl<'a> Faults<'a> {
         });
     }
 
-    /// As an operator does it: the dead node is removed, and a new one joins in its place.
+    /// Replaces a disk as an operator does: the dead node is removed, and a new one joins in its place.
     async fn replace_disk(&mut self, node: u32) {
         self.heal(None).await;
         let cluster = self.cluster;

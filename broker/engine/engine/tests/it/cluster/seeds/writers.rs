@@ -19,7 +19,7 @@ use crate::history::client::{Engines, offsets};
 pub(super) const FSYNC: &str = "fsync";
 const PAGE_CACHE: &str = "page-cache";
 pub(super) const COMPACTED: &str = "compacted";
-/// Its retention removes records that a follower has not copied.
+/// A topic whose retention removes records that a follower has not copied.
 pub(super) const SHORT: &str = "short";
 pub(super) const TOPICS: [&str; 4] = [FSYNC, PAGE_CACHE, COMPACTED, SHORT];
 /// In the compacted topic, each third record deletes the key of the record that is this far before it.

@@ -1,4 +1,4 @@
-//! From the start of a producer to the end of its transactions.
+//! Tests the life cycle of a producer, from its start to the end of its transactions.
 
 use levada_harness::{create, until};
 use levada_model::{ProducerEpoch, ProducerId};

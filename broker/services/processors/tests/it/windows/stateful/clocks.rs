@@ -15,7 +15,7 @@ enum Route {
     Regrouped,
     /// Through the processor `q`, which has one task.
     Copied,
-    /// The same with several tasks, so that its sink is mixed.
+    /// Like `Copied`, but with several tasks, so that the sink of `q` is mixed.
     Mixed,
 }
 
