@@ -20,6 +20,8 @@ VARIABLES = {"$job": "levada", "$instance": ".*", "$__rate_interval": "1m"}
 KEYWORDS = {"and", "or", "unless", "offset", "Inf"}
 # These panels have only readers in trouble.
 MAY_BE_EMPTY = {"Never catches up", "Loses records in"}
+# A healthy cluster has no series of this metric. broker/program/cli/tests/it/cluster/broken_links.rs checks its name and labels.
+BROKEN_LINKS = "levada_link_broken"
 GROUP = 'bills "Zürich" \\ 1'
 
 
@@ -107,7 +109,7 @@ def check_names(prometheus: Prometheus, query: str) -> None:
     bare = re.sub(r"\{[^}]*}", "", bare)
     names = set(re.findall(r"\b[a-zA-Z_]\w*\b(?! *\()", bare)) - KEYWORDS
     assert names, query
-    for name in names:
+    for name in names - {BROKEN_LINKS}:
         assert prometheus.query(name), f"there is no metric {name}: {query}"
 
 
@@ -143,6 +145,8 @@ def check_rules(prometheus: Prometheus) -> None:
         check_names(prometheus, rule["query"])
         prometheus.query(rule["query"])
     for series in {series["series"] for test in tests for series in test["input_series"]}:
+        if series.startswith(BROKEN_LINKS):
+            continue
         with_any_values = re.sub(r'="[^"]*"', '!=""', series)
         # Only a forecast that is known has a series with a name, and the rates of this cluster are too new.
         with_any_values = re.sub(r'(_seconds\{.*), (group|processor)!=""', r"\1", with_any_values)
