@@ -6,4 +6,4 @@ content_type_overrides:
 post_hooks:
   - ruff check . --fix-only --extend-select=I
   - ruff format .
-  - sed -i.orig -f ../fixes.sed api/sql/run_query.py api/modules/put_module.py api/produce/produce_*.py
+  - sed -i.orig -f ../fixes.sed api/*/*.py
