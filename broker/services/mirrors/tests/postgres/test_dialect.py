@@ -132,6 +132,7 @@ SELECT id, array_length(tags, 1) AS a, lpad(name, 5) AS b, profile->'likes'->-1 
 SELECT name FROM customers WHERE id = uuid 'C4CA4238-A0B9-2382-0DCC-509A6F75849B' AND profile @> jsonb '{"level": 1}'
 SELECT id, tag FROM customers, unnest(tags) AS tag
 SELECT id, tags || ARRAY['x'] FROM customers
+SELECT id, tags || NULL FROM customers
 SELECT id, (NULL::order_status[] || status)::text[] AS a, (status || NULL::order_status[])::text[] AS b FROM orders
 SELECT id, cardinality(NULL::order_status || ARRAY[status]) AS a, cardinality(ARRAY[status] || NULL::order_status) AS b FROM orders
 SELECT id, profile @> '{"level": 1}' AS a, profile @> '{"likes": ["tea", 2]}'::jsonb AS b, profile->'likes' @> '"tea"' AS c FROM customers
@@ -189,6 +190,9 @@ SELECT o.id, b.line FROM orders o JOIN billing.orders b ON b.paid = o.created --
 SELECT id FROM customers WHERE country = 'pt' -- warns: RTRIM
 SELECT id FROM orders WHERE takes > '1 day' -- warns: ::INTERVAL
 SELECT id, tags || 'x'::text FROM customers -- warns: concatenates strings
+SELECT min(tags) || min(NULL) FROM customers -- warns: computed NULL
+SELECT id, CASE WHEN name = 'ana' THEN NULL END || tags FROM customers -- warns: computed NULL
+SELECT id, tags || nothing FROM (SELECT id, tags, NULL AS nothing FROM customers) c -- warns: computed NULL
 SELECT profile || '{"level": 9}' FROM customers -- warns: JSON_CONCAT
 SELECT at, n FROM readings GROUP BY at -- fails: differs within a group
 SELECT array_length(sizes, 2) FROM orders -- fails: ARRAY_LENGTH

@@ -141,4 +141,12 @@ impl Check<'_> {
             }
         }
     }
+
+    /// Whether the value is an untyped NULL that has passed through a function or a subquery, as in `MIN(NULL)`. In
+    /// PostgreSQL, it is then a `text`, whereas the literal takes the type of the value beside it.
+    pub(super) fn is_computed_null(&self, value: &Value<'_>) -> bool {
+        value.known.is_some()
+            && !matches!(value.expr.kind, ExprKind::Null)
+            && self.final_type(value.expr) == Some(Type::Null)
+    }
 }

@@ -185,6 +185,10 @@ impl<'a> Check<'a> {
             ExprKind::Binary { operator: Operator::Concat, .. }
                 if types.iter().flatten().any(PostgresType::is_array) =>
             {
+                if values(expr, &types).iter().any(|value| self.is_computed_null(value)) {
+                    self.warn_of_result(expr, Some("PostgreSQL adds a computed NULL as an element, so cast that NULL"));
+                    return None;
+                }
                 if self.runs_once() {
                     self.read_array_operands(expr, &mut types);
                 }
