@@ -1,6 +1,6 @@
 //! Builds modules for WebAssembly with one call of cargo. That call has a target directory and a profile of its own,
-//! and gets no settings of the outer build. All profiles of the outer build, and clippy, share the directory, so
-//! modules are built once. If Rust's target for WebAssembly is missing, rustup adds it.
+//! and gets no settings of the outer build. All outer builds, and clippy, share the directory, so modules are built
+//! once for debug builds and once for optimised ones. If Rust's target for WebAssembly is missing, rustup adds it.
 //!
 //! The build scripts of `plugins/bundle` and `runtime/fixtures` use this crate, and so does the test that builds a
 //! project of `plugins/templates`. Not here: the list of modules.
@@ -15,9 +15,6 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Command};
 
 const TARGET: &str = "wasm32-unknown-unknown";
-
-/// The profile for modules in the workspace's manifest.
-const PROFILE: &str = "module";
 
 /// A call is expensive in a module, so those in loops are inlined. The template for Rust has the same flag.
 const INLINING: &str = "-Cllvm-args=-hot-callsite-rel-freq=2 -locally-hot-callsite-threshold=1500";
@@ -41,15 +38,16 @@ pub fn build(subject: &str, arguments: &[String], sources: &[String]) -> PathBuf
     // The target directory is four levels above PROFILE/build/PACKAGE/out.
     let out_dir = out_dir();
     let target_dir = out_dir.ancestors().nth(4).unwrap_or(&out_dir).join("modules");
+    let profile = if cargo_variable("PROFILE") == "debug" { "module-dev" } else { "module" };
     let mut cargo = command(cargo_variable("CARGO"));
-    cargo.current_dir(&root).args(["build", "--locked", "--quiet", "--profile", PROFILE, "--target", TARGET]);
+    cargo.current_dir(&root).args(["build", "--locked", "--quiet", "--profile", profile, "--target", TARGET]);
     cargo.arg("--target-dir").arg(&target_dir).env("CARGO_ENCODED_RUSTFLAGS", flags(&root)).args(arguments);
     match cargo.status() {
         Ok(status) if status.success() => {}
         Ok(_) => fail(&format!("{subject} could not be built; see the compiler's errors")),
         Err(error) => fail(&format!("cargo could not be started for {subject}: {error}")),
     }
-    target_dir.join(TARGET).join(PROFILE)
+    target_dir.join(TARGET).join(profile)
 }
 
 /// Adds Rust's target for WebAssembly if it is missing, and returns whether it is there now. If it is not, the build
