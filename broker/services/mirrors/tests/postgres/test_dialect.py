@@ -90,6 +90,7 @@ CREATE TABLE orders (
 CREATE TABLE billing.orders (line int, id int, price numeric(8, 2), paid timestamptz, PRIMARY KEY (id, line));
 CREATE TABLE readings (at timestamptz PRIMARY KEY, n int);
 CREATE TABLE extremes (id int PRIMARY KEY, n numeric, f float8, at timestamptz, day date, clock time, grid int[], fs float4[]);
+CREATE TABLE large (id int PRIMARY KEY, whole bigint, exact numeric, f float8);
 
 INSERT INTO customers SELECT md5(n::text)::uuid, (ARRAY['ana', 'bo', 'cy', 'di', 'ed', NULL])[n], 'User' || n || '@Example.com',
     (ARRAY['pt', 'deu'])[n % 2 + 1], CASE WHEN n < 6 THEN (ARRAY['new', 'vip', NULL, 'b2b'])[n:n + n % 3] END,
@@ -102,6 +103,7 @@ INSERT INTO orders SELECT n, CASE WHEN n < 20 THEN md5((n % 4 + 1)::text)::uuid 
 INSERT INTO billing.orders SELECT line, id, id + line / 4.0, created + (line - 1) * interval '1 us'
     FROM orders, generate_series(1, id % 3) line;
 INSERT INTO readings SELECT timestamptz '2026-01-01 00:00Z' + n * interval '100 us', n FROM generate_series(1, 3) n;
+INSERT INTO large VALUES (1, 9007199254740993, 9007199254740992.5, 9007199254740992), (2, 3, 2.5, 2.5), (3, 9007199254740992, 0, NULL);
 INSERT INTO extremes VALUES
     (1, 123456789012345678.012345678851234567890, 1e308, '0001-01-01 00:00Z', '9999-12-31', '23:59:59.999', '{}', '{0.5,NULL}'),
     (2, 'NaN', 'NaN', 'infinity', 'infinity', '24:00', '{{1,2},{3,4}}', '{NaN}'),
@@ -177,6 +179,16 @@ SELECT id, email, count(*) FROM customers GROUP BY id, email
 SELECT n FROM readings
 SELECT count(*) AS a, sum(n) AS b FROM readings
 SELECT id, f, at, day, clock, grid, fs FROM extremes WHERE id = 1
+SELECT id, whole = f AS a, f < exact AS b, greatest(exact, f) = exact AS c, f = 9007199254740993 AS d, whole > exact AS e FROM large
+SELECT id, f IN (whole, 7) AS a, whole BETWEEN f AND f AS b, CASE exact WHEN f THEN 1 END AS c, nullif(whole, f) IS NULL AS d FROM large
+SELECT id, exact = ANY(ARRAY[f]) AS a, (whole, id) = (f, 1) AS b FROM large
+SELECT a.id, b.id AS other FROM large a JOIN large b ON a.whole = b.f
+SELECT id FROM orders WHERE weight = ANY(ARRAY[0.5, 1.25]) OR weight IN (SELECT id FROM orders) OR weight > total
+SELECT id FROM large WHERE whole IN (exact, f) -- warns: one number type
+SELECT id FROM large WHERE f IN (SELECT whole FROM large) -- warns: one number type
+SELECT id FROM large WHERE array_position(ARRAY[exact], f) = 1 -- warns: one number type
+SELECT id FROM customers WHERE nullif(seen, now()) = '2026-07-01 13:00'
+SELECT id FROM customers WHERE nullif(seen, now()) = '2026-07-01 14:00+01' -- warns: in UTC
 SELECT n FROM extremes WHERE id = 1 -- warns: rounded to 10 digits
 SELECT id FROM orders ORDER BY status, id -- warns: ordered by its text
 SELECT 'paid' < 'cancelled'::order_status FROM orders -- warns: not known

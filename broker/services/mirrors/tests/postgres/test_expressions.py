@@ -23,6 +23,34 @@ QUERIES = 20_000 if SOAK else 200
 EQUAL_SHARE_MIN = 0.8
 FORMS = SCALAR_FORMS + AGGREGATE_FORMS + WINDOW_FORMS + CLAUSE_FORMS
 
+# PostgreSQL converts the types of one family into each other.
+FAMILIES = [
+    ["small", "whole", "big", "amount", "exact", "wide", "single", "ratio"],
+    ["day", "seen", "at", "at_ms"],
+    ["note", "label", "code", "email"],
+]
+# `x` and `z` have one type, and `y` has another.
+MIXED_FORMS = [
+    "t.{x} = t.{y}",
+    "t.{x} < t.{y}",
+    "t.{x} - t.{y}",
+    "t.{x} IN (t.{y}, t.{z})",
+    "t.{y} IN (t.{x}, t.{z})",
+    "t.{x} BETWEEN t.{z} AND t.{y}",
+    "t.{x} IS DISTINCT FROM t.{y}",
+    "(t.{x}, 1) <= (t.{y}, 1)",
+    "CASE t.{x} WHEN t.{y} THEN 1 END",
+    "greatest(t.{x}, t.{y}) = t.{z}",
+    "to_json(coalesce(t.{x}, t.{y}))",
+    "nullif(t.{x}, t.{y})::text",
+    "nullif(t.{x}, t.{y}) = '2026-01-31 13:00+01'",
+    "nullif(t.{x}, t.{y}) AT TIME ZONE 'Europe/Berlin'",
+    "ARRAY[t.{x}] = ARRAY[t.{y}]",
+    "array_position(ARRAY[t.{x}], t.{y})",
+    "t.{x} IN (SELECT o.{y} FROM limits o)",
+    "EXISTS (SELECT 1 FROM limits o WHERE o.{y} = t.{x})",
+]
+
 
 def test_a_generated_query_gives_the_same_rows_a_warning_or_an_error(mirror: Mirror) -> None:
     create_tables(mirror.database)
@@ -51,6 +79,23 @@ def test_a_generated_query_gives_the_same_rows_a_warning_or_an_error(mirror: Mir
     changed = Node("t.whole_b", "")
     total = judge.judge(Node("t.whole_a + t.whole_b", "", operands=(Node("t.whole_a", ""), changed)), "usual")
     assert total and total.outcome == Outcome.DIFFERENT and judge.reduce(total).node == changed
+
+
+@pytest.mark.slow
+def test_each_extreme_value_meets_each_value_of_a_related_type(mirror: Mirror) -> None:
+    """In the generator's tables, a value shares its row with only one value of each other type."""
+    create_tables(mirror.database)
+    columns = ", ".join(f"a.{name}_a, b.{name}_b" for name in itertools.chain(*FAMILIES))
+    mirror.database.run(f"CREATE TABLE pairs AS SELECT a.id * 100 + b.id AS id, {columns} FROM limits a, limits b")
+    mirror.database.run("ALTER TABLE pairs ADD PRIMARY KEY (id)")
+    mirror.set()
+    mirror.wait_for("following")
+    judge = Judge(mirror)
+    pairs = [pair for family in FAMILIES for pair in itertools.product(family, family)]
+    expressions = [form.format(x=f"{one}_a", y=f"{other}_b", z=f"{one}_b") for one, other in pairs for form in MIXED_FORMS]
+    verdicts = [verdict for expression in expressions if (verdict := judge.judge(Node(expression, ""), "pairs"))]
+    assert [verdict.sql for verdict in verdicts if verdict.outcome == Outcome.DIFFERENT] == []
+    assert sum(verdict.outcome == Outcome.EQUAL for verdict in verdicts) > len(expressions) / 2
 
 
 def test_the_grammar_has_each_type_and_all_that_both_systems_share(mirror: Mirror) -> None:

@@ -85,6 +85,8 @@ impl Check<'_> {
         let needed = intervals | if usage == Usage::Order { ORDERED } else { EQUATABLE };
         if common.roles & needed == 0 {
             self.warn_of_values(usage, values);
+        } else if values.iter().any(Value::is_double) && values.iter().any(|value| self.is_longer_than_double(value)) {
+            self.warn(unknown_comparison(&self.names.shown(values[0].expr)));
         } else if let Some(time) = values.iter().find(|value| value.is_fine_time())
             && self.joins_times(usage, values)
         {

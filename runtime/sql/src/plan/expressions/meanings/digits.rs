@@ -3,8 +3,8 @@
 
 use rust_decimal::Decimal;
 
-use super::operations::{Check, Known};
-use super::roles::{BIGINT, DOUBLE, EXACT, INEXACT, NUMERIC, PRINTED, PostgresType, Roles};
+use super::operations::{Check, Known, Value, values_at};
+use super::roles::{BIGINT, DOUBLE, EXACT, INEXACT, INT, NUMERIC, PRINTED, PostgresType, Roles};
 use super::rules;
 use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
@@ -93,6 +93,38 @@ impl Check<'_> {
         {
             self.watch(expr, "WARN_IF(x, x NOT BETWEEN -9e15 AND 9e15, 'so large that PostgreSQL rounds it')");
         }
+    }
+
+    /// PostgreSQL rounds an exact number before comparing it with a `double precision`. The child with the first index
+    /// is compared with each of the others.
+    pub(super) fn round_to_doubles(&self, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
+        let operands = values_at(expr, types, indexes);
+        let Some((first, others)) = operands.split_first() else { return };
+        if !first.is_double() && !others.iter().all(Value::is_double) {
+            return;
+        }
+        let is_long: Vec<_> = operands.iter().map(|operand| self.is_longer_than_double(operand)).collect();
+        let mut children = expr.children_mut();
+        for (&index, is_long) in indexes.iter().zip(is_long) {
+            if is_long && self.may_correct() {
+                *children[index] = trees::cast(children[index].clone(), &Type::Double);
+                types[index] = Some(PostgresType::new(DOUBLE | EXACT));
+            }
+        }
+    }
+
+    /// Whether it is an exact number that can have more digits than a `DOUBLE` keeps, or an array of those.
+    pub(super) fn is_longer_than_double(&self, value: &Value<'_>) -> bool {
+        if !value.is(INEXACT) || !value.is(EXACT) || value.is(INT) {
+            return false;
+        }
+        if let ExprKind::Number(digits) = &value.expr.kind {
+            return digits.len() > f64::DIGITS as usize;
+        }
+        let is_short = |part: &Type| {
+            *part == Type::Double || part.digits().is_some_and(|(whole, scale)| u32::from(whole + scale) <= f64::DIGITS)
+        };
+        !self.final_type(value.expr).is_some_and(|own| own.contains(is_short))
     }
 
     /// Applies the template to each argument that lacks the role.

@@ -10,8 +10,8 @@ use super::comparisons::{Usage, check_keys, check_order, common_type, difference
 use super::corrections::{COMPOSITE, LOCAL_CLASSES, has_class, is_equality};
 use super::operands::Literal;
 use super::roles::{
-    ANY, BOOLEAN, CANONICAL, DATE, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType,
-    REAL, ROW, Roles, SAME_DIGITS, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
+    ANY, BOOLEAN, CANONICAL, DATE, DOCUMENT, DOUBLE, EXACT, INEXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED,
+    PostgresType, REAL, ROW, Roles, SAME_DIGITS, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
 };
 use super::rules::{self, Applies, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
@@ -78,6 +78,11 @@ impl Value<'_> {
     /// Whether it has one of these roles, and is neither NULL nor a string literal.
     pub(super) fn is(&self, roles: Roles) -> bool {
         self.known.as_ref().is_some_and(|known| known.is(roles)) && !is_literal(self.expr)
+    }
+
+    /// Whether it is a `double precision`, and not only a number that converts to one.
+    pub(super) fn is_double(&self) -> bool {
+        self.is(DOUBLE) && !self.is(INEXACT)
     }
 
     fn roles(&self) -> Roles {
@@ -178,6 +183,7 @@ impl<'a> Check<'a> {
             _ if is_equality(expr) || is_comparison(expr) => {
                 let usage = if is_equality(expr) { Usage::Equality } else { Usage::Order };
                 self.read_literals(expr, &mut types, &all);
+                self.round_to_doubles(expr, &mut types, &all);
                 self.compare(usage, &values(expr, &types));
                 self.compare_rows_by_fields(expr);
                 boolean
@@ -245,6 +251,7 @@ impl<'a> Check<'a> {
                     self.read_literals_as(&Literal::Boolean, expr, &mut types, &tests);
                 } else if !self.compare_json(expr, &mut types, &tests) {
                     self.read_literals(expr, &mut types, &tests);
+                    self.round_to_doubles(expr, &mut types, &tests);
                     self.compare(Usage::Equality, &values_at(expr, &types, &tests));
                 }
                 self.choose(expr, &mut types, &results)
@@ -318,16 +325,22 @@ impl<'a> Check<'a> {
         if CHOICES.contains(&function.name) || function.name == "JSONB_CONCAT" {
             self.read_literals(expr, &mut types, &all);
         }
+        if function.name == "NULLIF" {
+            self.round_to_doubles(expr, &mut types, &all);
+        }
         self.compare_arguments(function, values(expr, &types));
         match function.name {
             _ if gives_rows => {
                 self.warn_of_result(expr, Some("it gives a BOOLEAN instead of rows, so write REGEXP_LIKE"));
                 None
             }
-            "NULLIF" if matches!(&values(expr, &types)[..], [day, other] if day.is(DATE) && other.is(MOMENT) && !other.is(DATE)) =>
-            {
-                self.warn_of_result(expr, Some("it gives a TIMESTAMP instead of a DATE, so cast the result"));
-                None
+            // PostgreSQL compares different types of times without converting them, so the first keeps its type.
+            "NULLIF" if values(expr, &types).iter().all(|value| value.is(MOMENT)) => {
+                if matches!(&values(expr, &types)[..], [day, other] if day.is(DATE) && !other.is(DATE)) {
+                    self.warn_of_result(expr, Some("it gives a TIMESTAMP instead of a DATE, so cast the result"));
+                    return None;
+                }
+                types.swap_remove(0)
             }
             name if CHOICES.contains(&name) => {
                 if values(expr, &types)[0].is(JSON) && !values(expr, &types)[0].is(DOCUMENT) {
