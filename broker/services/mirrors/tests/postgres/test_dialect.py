@@ -186,7 +186,10 @@ SELECT a.id, b.id AS other FROM large a JOIN large b ON a.whole = b.f
 SELECT id FROM orders WHERE weight = ANY(ARRAY[0.5, 1.25]) OR weight IN (SELECT id FROM orders) OR weight > total
 SELECT id FROM large WHERE whole IN (exact, f) -- warns: one number type
 SELECT id FROM large WHERE f IN (SELECT whole FROM large) -- warns: one number type
-SELECT id FROM large WHERE array_position(ARRAY[exact], f) = 1 -- warns: one number type
+SELECT id FROM large WHERE exact = ANY(ARRAY[f] || f) -- warns: one number type
+SELECT corr(id, weight) AS a, covar_pop(id, total) AS b, round(covar_samp(id, abs(id - 10.5))::numeric, 2) AS c FROM orders
+SELECT covar_samp(weight, abs(id - 10.5) / 10) FROM orders -- warns: weakly correlated
+SELECT id, covar_pop(weight, abs(id - 10.5)) OVER () FROM orders -- warns: weakly correlated
 SELECT id FROM customers WHERE nullif(seen, now()) = '2026-07-01 13:00'
 SELECT id FROM customers WHERE nullif(seen, now()) = '2026-07-01 14:00+01' -- warns: in UTC
 SELECT n FROM extremes WHERE id = 1 -- warns: rounded to 10 digits

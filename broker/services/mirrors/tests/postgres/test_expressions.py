@@ -46,7 +46,7 @@ MIXED_FORMS = [
     "nullif(t.{x}, t.{y}) = '2026-01-31 13:00+01'",
     "nullif(t.{x}, t.{y}) AT TIME ZONE 'Europe/Berlin'",
     "ARRAY[t.{x}] = ARRAY[t.{y}]",
-    "array_position(ARRAY[t.{x}], t.{y})",
+    "t.{x} = ANY(ARRAY[t.{y}] || t.{y})",
     "t.{x} IN (SELECT o.{y} FROM limits o)",
     "EXISTS (SELECT 1 FROM limits o WHERE o.{y} = t.{x})",
 ]

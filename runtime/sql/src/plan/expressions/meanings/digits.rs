@@ -33,6 +33,9 @@ const SMALL_DIFFERENCE: &str = "WARN_IF(x, ABS(x) < ABS(y) * 1e-3 AND (x % 1 <> 
 /// `y` is the same aggregate of the absolute values.
 const SMALL_SUM: &str = "WARN_IF(x, ABS(x) < y * 1e-3, \
     'so much smaller than its terms that their rounding errors show: write ROUND around it')";
+/// `y` is the correlation of the same values.
+const SMALL_COVARIANCE: &str = "WARN_IF(x, ABS(y) < 1e-3, \
+    'of values so weakly correlated that rounding errors show: write ROUND around it')";
 /// `y` is the result for slightly smaller operands.
 const SENSITIVE: &str = "WARN_IF(x, ABS(y - x) > ABS(x) * 3e-12, 'sensitive to the last digits of its operand')";
 const SLIGHTLY_SMALLER: &str = "x * 9.999999999999e-1";
@@ -75,6 +78,8 @@ impl Check<'_> {
         }
         if matches!(name, "SUM" | "AVG") && known.is(DOUBLE) && !all_have(types, NUMERIC) && !is_rounded {
             self.watch_with(call, SMALL_SUM, &[self.vary(original, types, NUMERIC, "ABS(x)")]);
+        } else if matches!(name, "CORR" | "COVAR_POP" | "COVAR_SAMP") && !is_rounded {
+            self.watch_with(call, SMALL_COVARIANCE, &[renamed(original, "CORR")]);
         } else if rules::amplifies_errors(name) && !all_have(types, EXACT) {
             self.watch_with(call, SENSITIVE, &[self.vary(original, types, EXACT, SLIGHTLY_SMALLER)]);
         } else if matches!(name, "FLOOR" | "CEIL" | "TRUNC") && !all_have(types, EXACT) {
@@ -271,6 +276,16 @@ fn adds_few_digits(divisor: &Expr, spare: u8) -> bool {
         let power = 10_i128.checked_pow(u32::from(spare) + divisor.scale());
         power.and_then(|power| power.checked_rem(divisor.mantissa())) == Some(0)
     })
+}
+
+/// The call of another function, with the same arguments, clauses and window.
+fn renamed(mut call: Expr, function: &str) -> Expr {
+    match &mut call.kind {
+        ExprKind::Call { name, .. } => function.clone_into(&mut name.text),
+        ExprKind::Over(over) => function.clone_into(&mut over.name.text),
+        _ => (),
+    }
+    call
 }
 
 fn all_have(types: &[Known], role: Roles) -> bool {
