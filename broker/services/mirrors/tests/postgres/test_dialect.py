@@ -188,8 +188,17 @@ SELECT id FROM large WHERE whole IN (exact, f) -- warns: one number type
 SELECT id FROM large WHERE f IN (SELECT whole FROM large) -- warns: one number type
 SELECT id FROM large WHERE exact = ANY(ARRAY[f] || f) -- warns: one number type
 SELECT corr(id, weight) AS a, covar_pop(id, total) AS b, round(covar_samp(id, abs(id - 10.5))::numeric, 2) AS c FROM orders
-SELECT covar_samp(weight, abs(id - 10.5) / 10) FROM orders -- warns: weakly correlated
-SELECT id, covar_pop(weight, abs(id - 10.5)) OVER () FROM orders -- warns: weakly correlated
+SELECT covar_samp(weight, abs(id - 10.5) / 10) FROM orders -- warns: so independently
+SELECT id, covar_pop(weight, abs(id - 10.5)) OVER () FROM orders -- warns: so independently
+SELECT covar_pop(id, total + 1000000) FROM orders -- warns: vary so little
+SELECT stddev(weight + 1000000) FILTER (WHERE id > 3) FROM orders -- warns: vary so little
+SELECT stddev(weight + 100) AS a, var_pop(weight) AS b, var_pop(id + 1000000) AS c, var_pop(weight * 0 + 7) AS d FROM orders
+SELECT id, pow('2.5', id)::int AS a, pow('2.5', total / 7.25)::int AS b FROM orders WHERE id = 1
+SELECT id, abs('2.5')::int AS a, sqrt('6.25')::int AS b, round('2.5') AS c FROM orders
+SELECT id, (-id * 2.675::float8)::numeric(12, 2) AS a, round((weight * 21.4 * 101)::numeric, 2) AS b, (weight * 0)::numeric(3, 1) AS c FROM orders
+SELECT id, (f * 137)::bigint FROM large
+SELECT id, ('2026-01-' || id + 10)::date FROM orders
+SELECT id, repeat('10', id + 3)::timestamptz FROM orders WHERE id = 1 -- warns: reads as a date
 SELECT id FROM customers WHERE nullif(seen, now()) = '2026-07-01 13:00'
 SELECT id FROM customers WHERE nullif(seen, now()) = '2026-07-01 14:00+01' -- warns: in UTC
 SELECT n FROM extremes WHERE id = 1 -- warns: rounded to 10 digits
@@ -203,6 +212,7 @@ SELECT name FROM customers WHERE id = 'C4CA4238-A0B9-2382-0DCC-509A6F75849B'
 SELECT name FROM customers WHERE ARRAY[id] @> '{C4CA4238-A0B9-2382-0DCC-509A6F75849B}' -- warns: ::uuid
 SELECT o.id, b.line FROM orders o JOIN billing.orders b ON b.paid = o.created -- warns: microseconds
 SELECT id FROM customers WHERE country = 'pt' -- warns: RTRIM
+SELECT id, CASE WHEN name > 'a' THEN country ELSE least(NULL, 'xyz') END FROM customers -- warns: RTRIM
 SELECT id FROM orders WHERE takes > '1 day' -- warns: ::INTERVAL
 SELECT id, tags || 'x'::text FROM customers -- warns: concatenates strings
 SELECT min(tags) || min(NULL) FROM customers -- warns: computed NULL

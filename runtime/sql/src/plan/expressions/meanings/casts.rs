@@ -13,6 +13,9 @@ use super::{DatabaseMeaning, Meaning, rules, text_of};
 use crate::syntax::{Expr, ExprKind, Provenance, WrittenType};
 use crate::types::Type;
 
+const NUMBER_AS_TIME: &str =
+    r"WARN_IF(x, REGEXP_LIKE(y, '^\s*[-+]?[\d.]+\s*$'), 'of a number, whose digits PostgreSQL reads as a date')";
+
 impl Check<'_> {
     /// Checks a cast whose operand has the type `from`.
     pub(super) fn cast(&self, expr: &mut Expr, from: PostgresType, is_rounded: bool) -> Known {
@@ -50,7 +53,8 @@ impl Check<'_> {
             Type::Json if text_of(value).is_some() => return self.read_json_cast(expr),
             Type::String => "::TEXT",
             Type::Int | Type::BigInt => "::INT",
-            Type::Decimal { .. } | Type::Double => "::NUMBER",
+            Type::Decimal { .. } => "::DECIMAL",
+            Type::Double => "::DOUBLE",
             Type::Boolean => "::BOOLEAN",
             Type::Date => "::DATE",
             Type::Time => "::TIME",
@@ -87,7 +91,11 @@ impl Check<'_> {
                 return None;
             }
         } else {
+            let parses_time = from.is(TEXT) && known.is(MOMENT);
             self.apply(name, expr, &[Some(from)])?;
+            if parses_time {
+                self.watch(expr, NUMBER_AS_TIME);
+            }
         }
         if written == Some(WrittenType::AnyDigits) {
             known.roles &= !with_arrays(PRINTED);

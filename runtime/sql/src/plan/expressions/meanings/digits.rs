@@ -7,7 +7,7 @@ use super::operations::{Check, Known, Value, values_at};
 use super::roles::{BIGINT, DOUBLE, EXACT, INEXACT, INT, NUMERIC, PRINTED, PostgresType, Roles};
 use super::rules;
 use crate::plan::expressions::trees;
-use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, WrittenType};
 use crate::types::{ANY_DIGITS_SCALE, Type};
 
 const WIDE_SCALE: u8 = 13;
@@ -33,9 +33,9 @@ const SMALL_DIFFERENCE: &str = "WARN_IF(x, ABS(x) < ABS(y) * 1e-3 AND (x % 1 <> 
 /// `y` is the same aggregate of the absolute values.
 const SMALL_SUM: &str = "WARN_IF(x, ABS(x) < y * 1e-3, \
     'so much smaller than its terms that their rounding errors show: write ROUND around it')";
-/// `y` is the correlation of the same values.
-const SMALL_COVARIANCE: &str = "WARN_IF(x, ABS(y) < 1e-3, \
-    'of values so weakly correlated that rounding errors show: write ROUND around it')";
+/// `y` is a covariance or a variance, and `z` the size of the products that cancel each other in it.
+const SMALL_SPREAD: &str = "WARN_IF(x, ABS(y) < z * 1e-3, \
+    'of values that vary so little, or so independently, that rounding errors show: write ROUND around it')";
 /// `y` is the result for slightly smaller operands.
 const SENSITIVE: &str = "WARN_IF(x, ABS(y - x) > ABS(x) * 3e-12, 'sensitive to the last digits of its operand')";
 const SLIGHTLY_SMALLER: &str = "x * 9.999999999999e-1";
@@ -78,8 +78,8 @@ impl Check<'_> {
         }
         if matches!(name, "SUM" | "AVG") && known.is(DOUBLE) && !all_have(types, NUMERIC) && !is_rounded {
             self.watch_with(call, SMALL_SUM, &[self.vary(original, types, NUMERIC, "ABS(x)")]);
-        } else if matches!(name, "CORR" | "COVAR_POP" | "COVAR_SAMP") && !is_rounded {
-            self.watch_with(call, SMALL_COVARIANCE, &[renamed(original, "CORR")]);
+        } else if rules::measures_spread(name) && !known.is(INEXACT) && !is_rounded {
+            self.watch_with(call, SMALL_SPREAD, &spread_and_products(&original, types.len()));
         } else if rules::amplifies_errors(name) && !all_have(types, EXACT) {
             self.watch_with(call, SENSITIVE, &[self.vary(original, types, EXACT, SLIGHTLY_SMALLER)]);
         } else if matches!(name, "FLOOR" | "CEIL" | "TRUNC") && !all_have(types, EXACT) {
@@ -278,14 +278,27 @@ fn adds_few_digits(divisor: &Expr, spare: u8) -> bool {
     })
 }
 
-/// The call of another function, with the same arguments, clauses and window.
-fn renamed(mut call: Expr, function: &str) -> Expr {
-    match &mut call.kind {
-        ExprKind::Call { name, .. } => function.clone_into(&mut name.text),
-        ExprKind::Over(over) => function.clone_into(&mut over.name.text),
+/// The operands of [`SMALL_SPREAD`] for an aggregate with one or two arguments.
+fn spread_and_products(call: &Expr, count: usize) -> [Expr; 2] {
+    let [one, other] = [0, count - 1].map(|index| trees::cast(call.children()[index].clone(), &Type::Double));
+    let product = |sized: &Expr, varied: &Expr| {
+        let size = over_same_rows(call, "AVG", vec![Expr::call("ABS", vec![sized.clone()], call.span)]);
+        trees::binary(Operator::Multiply, size, over_same_rows(call, "STDDEV_POP", vec![varied.clone()]))
+    };
+    let products = trees::binary(Operator::Add, product(&one, &other), product(&other, &one));
+    [over_same_rows(call, "COVAR_POP", vec![one, other]), products]
+}
+
+/// Another aggregate with the clauses and the window of this call.
+fn over_same_rows(call: &Expr, function: &str, new_arguments: Vec<Expr>) -> Expr {
+    let mut other = call.clone();
+    let name = Name { span: call.span, ..Name::exact(function) };
+    match &mut other.kind {
+        ExprKind::Call { name: own, arguments, .. } => (*own, *arguments) = (name, new_arguments),
+        ExprKind::Over(over) => (over.name, over.arguments) = (name, new_arguments),
         _ => (),
     }
-    call
+    other
 }
 
 fn all_have(types: &[Known], role: Roles) -> bool {

@@ -29,6 +29,7 @@ pub(super) enum Literal {
 
 impl Check<'_> {
     /// A `real` becomes a `double precision` beside another number, and a `citext` becomes a `text` beside a `text`.
+    /// Unless a function has a `numeric` argument, it reads a string literal as a `double precision`.
     pub(super) fn convert_operands(&self, expr: &mut Expr, types: &mut [Known]) {
         let operands = values(expr, types);
         let function = match &expr.kind {
@@ -57,6 +58,10 @@ impl Check<'_> {
             || matches!(function, "STRPOS" | "SPLIT_PART" | "REPLACE")
             || CHOICES.contains(&function);
         let drops_citext = has_one_type && operands.iter().any(|operand| operand.is(TEXT));
+        let reads_doubles = match operands.len() {
+            1 => function == "ABS" || rules::takes_doubles(function),
+            _ => function == "POWER" && operands.iter().all(|operand| operand.is(BIGINT) || !operand.is(INEXACT)),
+        };
         for (operand, known) in expr.children_mut().into_iter().zip(types) {
             let Some(own) = known else { continue };
             if widens_reals
@@ -65,6 +70,9 @@ impl Check<'_> {
                 && let Some(widened) = self.fill("TO_REAL(x)", &[&*operand])
             {
                 *operand = widened;
+                *own = PostgresType::new(DOUBLE | EXACT);
+            } else if reads_doubles && own.is(DOUBLE) && text_of(operand).is_some() {
+                *operand = trees::cast(operand.clone(), &Type::Double);
                 *own = PostgresType::new(DOUBLE | EXACT);
             } else if drops_citext && own.origin == Some(DatabaseMeaning::Citext) && !own.is_array() {
                 *own = PostgresType::new(TEXT);

@@ -140,6 +140,13 @@ impl<'a> Check<'a> {
         if !has_same_digits && let Some(known) = &mut known {
             known.roles &= !with_arrays(SAME_DIGITS);
         }
+        // A literal that has passed through a function is a `text`, so a `char(n)` beside it loses its padding.
+        if let Some(known) = &mut known
+            && known.is(TEXT)
+            && !is_literal(expr)
+        {
+            known.roles &= !PADDED;
+        }
         self.watch_whole_double(expr, known.as_ref());
         if matches!(expr.provenance, Provenance::Plain | Provenance::OtherPrecedence | Provenance::Cast(_)) {
             expr.provenance = Provenance::Checked(notes.add_checked_type(known.as_ref()));

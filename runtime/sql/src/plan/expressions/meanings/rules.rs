@@ -24,7 +24,11 @@ const PARTS_OF_DATE: &str = "decade year isoyear quarter month week day doy dow 
 /// PostgreSQL rounds a tie of `numeric` away from zero, and one of `double precision` to the even number.
 const ROUND_AWAY: &str = "CASE WHEN x < 0 THEN -ROUND(-x) ELSE ROUND(x) END";
 const ROUND_AWAY_TO: &str = "CASE WHEN x < 0 THEN -ROUND(-x, y) ELSE ROUND(x, y) END";
-const ROUND_TO_EVEN: &str = "CASE WHEN x % 2 IN (0.5, -1.5) THEN ROUND(x) - 1 ELSE ROUND(x) END";
+/// `ROUND` would replace the last digits of a large whole `DOUBLE` with zeros.
+const ROUND_TO_EVEN: &str =
+    "CASE WHEN x % 1 = 0 THEN CAST(x AS BIGINT) WHEN x % 2 IN (0.5, -1.5) THEN ROUND(x) - 1 ELSE ROUND(x) END";
+/// PostgreSQL converts only so many digits of a `double precision` to a `numeric`.
+const FIFTEEN_DIGITS: &str = "CASE WHEN x = 0 THEN x ELSE ROUND(x, CAST(14 - FLOOR(LOG10(ABS(x))) AS BIGINT)) END";
 /// For a negative length or an empty string, Levada gives NULL, or finds that string between all characters.
 const PAD_LEFT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE LPAD(x, y, z) END";
 const PAD_RIGHT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE RPAD(x, y, z) END";
@@ -198,7 +202,9 @@ const RULES: &[Rule] = &[
     right("::INT", &[BIGINT | BOOLEAN | CHARS], ANY),
     corrected("::INT", &[INEXACT | JSON], ANY, ROUND_AWAY),
     corrected("::INT", &[DOUBLE | REAL], ANY, ROUND_TO_EVEN),
-    right("::NUMBER", &[DOUBLE | CHARS | JSON], ANY),
+    right("::DOUBLE", &[DOUBLE | CHARS | JSON], ANY),
+    right("::DECIMAL", &[INEXACT | CHARS | JSON], ANY),
+    corrected("::DECIMAL", &[DOUBLE], ANY, FIFTEEN_DIGITS),
     right("::BOOLEAN", &[BOOLEAN | CHARS | JSON], ANY),
     corrected("::BOOLEAN", &[INT], ANY, "x <> 0"),
     right("::TEXT", &[PRINTED | BOOLEAN], ANY),
@@ -321,6 +327,11 @@ pub(super) fn takes_doubles(name: &str) -> bool {
     [ROUNDINGS, ROOTS_AND_LOGARITHMS, OF_DOUBLES, STATISTICS, OF_PAIRS, "TO_TIMESTAMP"]
         .iter()
         .any(|names| has_name(names, name))
+}
+
+/// Whether it is an aggregate of the distances from a mean.
+pub(super) fn measures_spread(name: &str) -> bool {
+    has_name("STDDEV_SAMP STDDEV_POP VAR_SAMP VAR_POP CORR COVAR_POP COVAR_SAMP", name)
 }
 
 /// Whether a small error in an operand can become a large one in the result.
