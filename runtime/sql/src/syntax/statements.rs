@@ -202,6 +202,11 @@ impl Statement {
         matches!(&self.kind, StatementKind::Select(query) if query.emit.is_some())
     }
 
+    /// The text of its `RETURNING` clause.
+    pub fn returning_span(&self) -> Option<Span> {
+        self.returning.as_ref().map(|query| query.span)
+    }
+
     /// The stream or table that loses data through `DELETE`, `DROP … DELETE TOPIC` or `REBUILD … ACCEPT LOSS OF`.
     pub fn deletes_from(&self) -> Option<&Name> {
         match &self.kind {

@@ -70,6 +70,8 @@ struct Piece<'t> {
     changes_rows: bool,
     /// The stream or table whose records or rows the statement deletes.
     deletes_from: Option<Name>,
+    /// Where `RETURNING` begins in the statement's own text.
+    returning_start: Option<usize>,
     /// The stream, table or query that the statement drops or terminates.
     removes: Option<Name>,
     /// Whether the statement creates a stream, table, view or persistent query.
@@ -237,6 +239,7 @@ impl<'t> Piece<'t> {
                     .iter()
                     .any(|statement| statement.is_update() || statement.is_delete() || statement.is_upsert()),
                 deletes_from: statements.iter().find_map(Statement::deletes_from).cloned(),
+                returning_start: statements.iter().find_map(Statement::returning_span).map(|span| span.start as usize),
                 removes: statements.iter().find_map(Statement::removes).cloned(),
                 is_definition: statements.iter().any(|statement| statement.outline().is_ok()),
                 ..piece
@@ -310,9 +313,10 @@ impl<'t> Piece<'t> {
         &self.whole[self.extent.span.start as usize..self.extent.span.end as usize]
     }
 
-    /// The rest of the statement, if it begins with this word.
+    /// The rest of the statement without `RETURNING`, if it begins with this word.
     fn after_keyword(&self, keyword: &str) -> Option<&'t str> {
-        let (start, rest) = self.text().split_at_checked(keyword.len())?;
+        let text = self.returning_start.map_or(self.text(), |start| &self.text()[..start]);
+        let (start, rest) = text.split_at_checked(keyword.len())?;
         start.eq_ignore_ascii_case(keyword).then_some(rest)
     }
 

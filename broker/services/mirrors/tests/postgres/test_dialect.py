@@ -196,6 +196,8 @@ SELECT stddev(weight + 100) AS a, var_pop(weight) AS b, var_pop(id + 1000000) AS
 SELECT id, pow('2.5', id)::int AS a, pow('2.5', total / 7.25)::int AS b FROM orders WHERE id = 1
 SELECT id, abs('2.5')::int AS a, sqrt('6.25')::int AS b, round('2.5') AS c FROM orders
 SELECT id, (-id * 2.675::float8)::numeric(12, 2) AS a, round((weight * 21.4 * 101)::numeric, 2) AS b, (weight * 0)::numeric(3, 1) AS c FROM orders
+SELECT id, round((weight / 7)::numeric, 4) AS a, round(total * (weight / 7)::numeric, 2) AS b FROM orders
+SELECT round(stddev(weight)::numeric, 4) AS a, round(avg(total / 8)::numeric, 6) AS b, corr(weight * 0 + 1, id) AS c FROM orders
 SELECT id, (f * 137)::bigint FROM large
 SELECT id, ('2026-01-' || id + 10)::date FROM orders
 SELECT id, repeat('10', id + 3)::timestamptz FROM orders WHERE id = 1 -- warns: reads as a date
@@ -218,7 +220,7 @@ SELECT id, tags || 'x'::text FROM customers -- warns: concatenates strings
 SELECT min(tags) || min(NULL) FROM customers -- warns: computed NULL
 SELECT id, CASE WHEN name = 'ana' THEN NULL END || tags FROM customers -- warns: computed NULL
 SELECT id, tags || nothing FROM (SELECT id, tags, NULL AS nothing FROM customers) c -- warns: computed NULL
-SELECT profile || '{"level": 9}' FROM customers -- warns: JSON_CONCAT
+SELECT profile || '{"level": 9}' FROM customers -- warns: write JSONB_CONCAT to merge
 SELECT at, n FROM readings GROUP BY at -- fails: differs within a group
 SELECT array_length(sizes, 2) FROM orders -- fails: ARRAY_LENGTH
 SELECT id FROM orders WHERE note LIKE ANY(ARRAY['Note 1%']) -- fails: ANY

@@ -102,10 +102,14 @@ impl Change<'_> {
         let mut memory = self.service.indexes.memory.for_query(self.who);
         let (_, warnings) = self.run_query(&prepared, &mut memory).await?;
         let Some(failure) = warnings.iter().find(|warning| has_dropped_input(warning)) else { return Ok(()) };
-        Err(self.invalid(format!(
-            "the statement would change rows by a value that has failed: {failure}; correct the expression, or set the \
-             value by the key of its row, or read it with TRY_CAST(ROWVALUE->field AS type)"
-        )))
+        let remedy = match failure.code {
+            WarningCode::NullValue => {
+                "correct the expression, or set the value by the key of its row, or read it with \
+                 TRY_CAST(ROWVALUE->field AS type)"
+            }
+            _ => "find the rows with a SELECT, check them, and list their keys in the statement",
+        };
+        Err(self.invalid(format!("the statement would change rows by a value that has failed: {failure}; {remedy}")))
     }
 
     /// The rows, and the warnings.

@@ -213,6 +213,13 @@ impl<'a> Names<'a> {
         let mut shown = expr.clone();
         // A variable that hides a column ends the walk. The rest is then shown as it is.
         let _ = rewrite(&mut shown, &mut |expr, _| {
+            // The planner adds such checks to queries over mirrored tables.
+            while let ExprKind::Call { name, arguments, .. } = &mut expr.kind
+                && name.is("WARN_IF")
+                && arguments.len() == 3
+            {
+                *expr = arguments.swap_remove(0);
+            }
             if self.is_join()
                 && let Some(column) = expr.as_column()
                 && let Some(Origin { source: Some(index), name, .. }) = self.origin(column)

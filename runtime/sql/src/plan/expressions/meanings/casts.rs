@@ -53,8 +53,9 @@ impl Check<'_> {
             Type::Json if text_of(value).is_some() => return self.read_json_cast(expr),
             Type::String => "::TEXT",
             Type::Int | Type::BigInt => "::INT",
-            Type::Decimal { .. } => "::DECIMAL",
-            Type::Double => "::DOUBLE",
+            // A plain `NUMERIC` that is not rounded warns of every digit that it loses.
+            Type::Decimal { .. } if is_rounded || written != Some(WrittenType::AnyDigits) => "::DECIMAL",
+            Type::Decimal { .. } | Type::Double => "::NUMBER",
             Type::Boolean => "::BOOLEAN",
             Type::Date => "::DATE",
             Type::Time => "::TIME",

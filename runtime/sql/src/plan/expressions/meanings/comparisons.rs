@@ -227,7 +227,7 @@ pub(super) fn difference(shown: &str, known: &PostgresType) -> Option<String> {
     let (name, cause) = match &known.origin {
         _ if known.is(JSON) => {
             return Some(format!(
-                "{shown} is JSON, whose null, order and text differ from PostgreSQL's: write JSON_CONCAT to merge \
+                "{shown} is JSON, whose null, order and text differ from PostgreSQL's: write JSONB_CONCAT to merge \
                  objects, or ->> and a cast for the value of a field"
             ));
         }

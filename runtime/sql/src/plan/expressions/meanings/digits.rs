@@ -34,7 +34,7 @@ const SMALL_DIFFERENCE: &str = "WARN_IF(x, ABS(x) < ABS(y) * 1e-3 AND (x % 1 <> 
 const SMALL_SUM: &str = "WARN_IF(x, ABS(x) < y * 1e-3, \
     'so much smaller than its terms that their rounding errors show: write ROUND around it')";
 /// `y` is a covariance or a variance, and `z` the size of the products that cancel each other in it.
-const SMALL_SPREAD: &str = "WARN_IF(x, ABS(y) < z * 1e-3, \
+const SMALL_SPREAD: &str = "WARN_IF(x, x IS NOT NULL AND ABS(y) < z * 1e-3, \
     'of values that vary so little, or so independently, that rounding errors show: write ROUND around it')";
 /// `y` is the result for slightly smaller operands.
 const SENSITIVE: &str = "WARN_IF(x, ABS(y - x) > ABS(x) * 3e-12, 'sensitive to the last digits of its operand')";
@@ -181,8 +181,10 @@ impl Check<'_> {
         if let ExprKind::Binary { operator: Operator::Multiply, .. } = expr.kind
             && let Some(scale @ ANY_DIGITS_SCALE..) = self.scale(expr)
         {
-            let reason = format!("rounded to {scale} digits after the point");
-            self.watch(expr, &format!("WARN_IF(x, TRUNC({FRACTIONS}, {scale}) <> {FRACTIONS}, '{reason}')"));
+            if scale < WIDE_SCALE || !is_rounded {
+                let reason = format!("rounded to {scale} digits after the point");
+                self.watch(expr, &format!("WARN_IF(x, TRUNC({FRACTIONS}, {scale}) <> {FRACTIONS}, '{reason}')"));
+            }
             return true;
         }
         let shown = self.names.shown(expr);
@@ -209,7 +211,7 @@ impl Check<'_> {
 
     /// The type of an expression that rounds its operand to a fixed number of digits.
     pub(super) fn rounded_type(&self, expr: &Expr) -> Option<Type> {
-        let places = match &expr.kind {
+        let (value, places) = match &expr.kind {
             ExprKind::Cast { to, .. } if to.is_number() => {
                 return (expr.provenance != Provenance::Cast(WrittenType::AnyDigits)).then(|| to.clone());
             }
@@ -217,13 +219,24 @@ impl Check<'_> {
                 if matches!(self.names.built_in(name)?.name, "ROUND" | "TRUNC" | "FLOOR" | "CEIL") =>
             {
                 match arguments.get(1).map(|places| &places.kind) {
-                    None => 0,
-                    Some(ExprKind::Number(digits)) => digits.parse::<i32>().ok()?,
+                    None => (arguments.first()?, 0),
+                    Some(ExprKind::Number(digits)) => (&arguments[0], digits.parse::<i32>().ok()?),
                     Some(_) => return None,
                 }
             }
             _ => return None,
         };
+        // `ROUND(x::numeric, 4)` asks for more digits than Levada's `NUMERIC` has.
+        if let ExprKind::Cast { to, .. } = &value.kind
+            && value.provenance == Provenance::Cast(WrittenType::AnyDigits)
+            && let Some((whole, scale)) = to.digits()
+            && let Ok(places) = u8::try_from(places)
+            && (scale + 1..WIDE_SCALE).contains(&places)
+            && self.runs_once()
+            && self.may_correct()
+        {
+            return Some(Type::decimal(whole + 1, places));
+        }
         self.final_type(expr).filter(|ty| ty.digits().is_none_or(|(_, scale)| i32::from(scale) >= places))
     }
 

@@ -202,7 +202,7 @@ const RULES: &[Rule] = &[
     right("::INT", &[BIGINT | BOOLEAN | CHARS], ANY),
     corrected("::INT", &[INEXACT | JSON], ANY, ROUND_AWAY),
     corrected("::INT", &[DOUBLE | REAL], ANY, ROUND_TO_EVEN),
-    right("::DOUBLE", &[DOUBLE | CHARS | JSON], ANY),
+    right("::NUMBER", &[DOUBLE | CHARS | JSON], ANY),
     right("::DECIMAL", &[INEXACT | CHARS | JSON], ANY),
     corrected("::DECIMAL", &[DOUBLE], ANY, FIFTEEN_DIGITS),
     right("::BOOLEAN", &[BOOLEAN | CHARS | JSON], ANY),
