@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs benches with two programs in turns, and prints each figure of the newer program as a ratio to the older program's figure.
+"""Runs benches with two programs alternately, and prints each figure of the newer program as a ratio to the older program's figure.
 
 Both programs run on one machine within minutes, so a slower machine cannot look like a slower program. Nothing else may use the
 machine meanwhile.
@@ -17,7 +17,7 @@ from measure import Row, read_table, run_bench
 
 BENCH = "LEVADA_BENCH_TURNS=1 cargo bench -p levada-benches --"
 KAFKA_BENCH = 'broker/protocols/kafka/clients/bench.py "$LEVADA_PROGRAM" --alone --turns 1 --parts'
-# Each command makes one turn. Both programs must have all features that it uses.
+# Each command runs one round. Both programs must have all features that it uses.
 LOADS = {
     "writes-and-reads": f"{KAFKA_BENCH} one-node",
     "older-records": f"{KAFKA_BENCH} older",
@@ -53,18 +53,18 @@ def main() -> None:
             parser.error(f"there is no program at {program}")
     if options.turns < 2:
         parser.error(f"invalid value {options.turns} for --turns: a spread needs 2 or more")
-    print("| what | newer | older | ratio | lowest to highest turn | in all turns |\n|---|---|---|---|---|---|")
+    print("| what | newer | older | ratio | lowest to highest round | in all rounds |\n|---|---|---|---|---|---|")
     for load in options.loads:
-        older, newer = take_turns(LOADS[load], [options.older.resolve(), options.newer.resolve()], options.turns)
+        older, newer = run_rounds(LOADS[load], [options.older.resolve(), options.newer.resolve()], options.turns)
         for figure in older | newer:
             print(describe(figure, newer[figure], older[figure]), flush=True)
 
 
-def take_turns(command: str, programs: list[Path], turns: int) -> list[dict[Figure, list[float]]]:
-    """For each program, the turns of each figure. The order of the programs changes, because a run can slow the next one."""
+def run_rounds(command: str, programs: list[Path], rounds: int) -> list[dict[Figure, list[float]]]:
+    """For each program, the rounds of each figure. The order of the programs changes, because a run can slow the next one."""
     results: list[dict[Figure, list[float]]] = [defaultdict(list) for _ in programs]
     order = list(zip(programs, results, strict=True))
-    for _ in range(turns):
+    for _ in range(rounds):
         for program, result in order:
             print(f"{program}: {command}", file=sys.stderr, flush=True)
             rows = read_table(run_bench(program, command))
@@ -90,7 +90,7 @@ def read_figures(rows: list[Row]) -> dict[Figure, float]:
 
 
 def describe(figure: Figure, newer: list[float], older: list[float]) -> str:
-    cells = [figure.load, *(figure.form.format(f"{statistics.median(turns):.10g}") if turns else "none" for turns in (newer, older))]
+    cells = [figure.load, *(figure.form.format(f"{statistics.median(rounds):.10g}") if rounds else "none" for rounds in (newer, older))]
     if len(newer) != len(older) or 0 in older:
         cells += ["none", "", ""]
     else:
@@ -100,7 +100,7 @@ def describe(figure: Figure, newer: list[float], older: list[float]) -> str:
 
 
 def judge(figure: Figure, ratios: list[float]) -> str:
-    """Empty if the turns disagree. Then the difference is within the spread."""
+    """Empty if the rounds disagree. Then the difference is within the spread."""
     if min(ratios) <= 1 <= max(ratios):
         return ""
     is_higher = min(ratios) > 1

@@ -71,7 +71,7 @@ WORDINGS = {
     "SQL: COUNT and SUM of": "`COUNT` and `SUM` grouped into",
     "SQL: join": "join",
     "/s of CPU time": " per CPU second",
-    # Durability, baselines and ranges
+    # Durability and baselines
     ", `fsync`": ", with fsync",
     ", fsync": ", with fsync",
     ", `page-cache`": ", without fsync",
@@ -79,7 +79,6 @@ WORDINGS = {
     "Kafka that syncs": "Kafka with fsync",
     "plain writes with fdatasync": "file writes with fdatasync",
     "polling PostgreSQL each second": "PostgreSQL polled every second",
-    "one turn": "single run",
 }
 
 Row = list[str]

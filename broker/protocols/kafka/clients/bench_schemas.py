@@ -33,14 +33,14 @@ BASELINE = "JSON"
 
 
 class Bench:
-    """One broker. Each load checks its result, and has a topic that lasts for one turn."""
+    """One broker. Each load checks its result, and has a topic that lasts for one round."""
 
     def __init__(self, sandbox: Sandbox, program: Path, records: int) -> None:
         self.sandbox, self.levada = sandbox, Levada(sandbox, program)
         self.orders = new_orders(records)
         sandbox.run(program, "module", "push", "schema-validator", build_module("schema-validator"), "--activate", "--url", self.levada.url)
 
-    def turn(self, kind: str, number: int) -> dict[str, float]:
+    def run_round(self, kind: str, number: int) -> dict[str, float]:
         """Returns the broker's CPU seconds for each load."""
         topic, checked = f"{kind}_{number}".lower(), f"checked_{kind}_{number}".lower()
         self.create(topic, kind, {} if kind == BASELINE else {"schema.required": "value"})
@@ -106,21 +106,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("levada", type=Path, help="the program, built with the profile dist")
     parser.add_argument("--records", type=int, default=200_000, help="records of one load")
-    parser.add_argument("--turns", type=int, default=5, help="turns of each format after its warm-up")
+    parser.add_argument("--turns", type=int, default=5, help="rounds of each format after its warm-up")
     options = parser.parse_args()
     install_python("newest")
     sys.path.append(str(TARGET / "newest/python"))
-    turns: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    rounds: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     with tempfile.TemporaryDirectory(dir=TARGET) as folder, Sandbox(Path(folder)) as sandbox:
         bench = Bench(sandbox, options.levada.resolve(), options.records)
         for number in range(options.turns + 1):
             for kind in BASELINE, *SCHEMAS:
-                for load, seconds in bench.turn(kind, number).items():
-                    turns[load][kind].append(options.records / seconds)
+                for load, seconds in bench.run_round(kind, number).items():
+                    rounds[load][kind].append(options.records / seconds)
     print_head()
-    for load, rates in turns.items():
+    for load, rates in rounds.items():
         for kind in SCHEMAS:
-            # The first turn is the warm-up.
+            # The first round is the warm-up.
             print_ratio(f"{kind.title()}: {load}", rates[kind][1:], BASELINE, rates[BASELINE][1:], "{:.0f}/s")
 
 

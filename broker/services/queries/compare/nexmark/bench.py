@@ -24,7 +24,7 @@ WITHOUT_BIDS_FACTOR = 10
 
 
 @dataclass
-class Turns:
+class Rounds:
     """The CPU seconds for each input record, by the name of the query or of Flink's form."""
 
     levada: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
@@ -35,7 +35,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("levada", type=Path, help="the program, built with the profile dist")
     parser.add_argument("--events", type=int, default=200_000, help="persons, auctions and bids together; q3 and q8 get ten times as many")
-    parser.add_argument("--turns", type=int, default=3, help="turns of each query")
+    parser.add_argument("--turns", type=int, default=3, help="rounds of each query")
     parser.add_argument("--queries", nargs="+", choices=QUERIES, default=list(QUERIES), metavar="QUERY", help="such as q5; default: all")
     parser.add_argument("--flink", choices=["rocksdb", "hashmap", "none"], default="rocksdb", help="Flink's state backend, or no Flink")
     parser.add_argument("--seed", type=int, default=1)
@@ -44,7 +44,7 @@ def main() -> None:
     has_flink = options.flink != "none" and any(query.name in FORMS for query in queries)
     if has_flink:
         install_flink()
-    turns = Turns()
+    rounds = Rounds()
     with tempfile.TemporaryDirectory(dir=TARGET.parent) as folder, Sandbox(Path(folder)) as sandbox:
         flink = Flink(sandbox, options.flink) if has_flink else None
         for factor in 1, WITHOUT_BIDS_FACTOR:
@@ -52,23 +52,23 @@ def main() -> None:
                 broker = Broker(sandbox, options.levada.resolve(), f"--data-dir=events-{factor}")
                 sources = [name for name in SOURCES if any(name in query.sources for query in group)]
                 results = Results(broker, Events(options.events * factor, STEP_MS, options.seed), sources)
-                take_turns(results, flink, group, options.turns, turns)
+                run_rounds(results, flink, group, options.turns, rounds)
                 broker.process.kill()
-    print_rows(queries, turns)
+    print_rows(queries, rounds)
 
 
-def take_turns(results: Results, flink: Flink | None, queries: list[Statement], count: int, turns: Turns) -> None:
+def run_rounds(results: Results, flink: Flink | None, queries: list[Statement], count: int, rounds: Rounds) -> None:
     forms = [form for form in FORMS.values() if to_query(form) in queries]
     if flink:
         for form in forms:
             flink.warm_up(results, form)
     for query in queries * count:
-        turns.levada[query.name].append(measure_levada(results, query))
-        log(f"Levada {query.name}", turns.levada[query.name][-1])
+        rounds.levada[query.name].append(measure_levada(results, query))
+        log(f"Levada {query.name}", rounds.levada[query.name][-1])
         for form in forms:
             if flink and to_query(form) == query:
-                turns.flink[form.name].append(flink.measure(results, form))
-                log(f"Flink {form.name}", turns.flink[form.name][-1].flink)
+                rounds.flink[form.name].append(flink.measure(results, form))
+                log(f"Flink {form.name}", rounds.flink[form.name][-1].flink)
 
 
 def measure_levada(results: Results, query: Statement) -> float:
@@ -96,18 +96,18 @@ def log(name: str, seconds: float) -> None:
     print(f"{time.strftime('%X')} {name}: {1 / seconds:,.0f} records/s", file=sys.stderr)
 
 
-def print_rows(queries: list[Statement], turns: Turns) -> None:
+def print_rows(queries: list[Statement], rounds: Rounds) -> None:
     print_head()
     for query in queries:
         what = f"Nexmark {query.name}: {query.comment}"
-        ours = [1 / seconds for seconds in turns.levada[query.name]]
-        forms = [name for name in turns.flink if to_query(FORMS[name]) == query]
+        ours = [1 / seconds for seconds in rounds.levada[query.name]]
+        forms = [name for name in rounds.flink if to_query(FORMS[name]) == query]
         if not forms:
             print_figure(what, ours, "{:.0f}/s")
         for name in forms:
             flink = "Flink" + name.removeprefix(query.name).replace("_", ", ")
-            print_ratio(what, ours, flink, [1 / cpu.flink for cpu in turns.flink[name]], "{:.0f}/s")
-            print_ratio(what, ours, f"{flink} with its broker", [1 / sum(cpu) for cpu in turns.flink[name]], "{:.0f}/s")
+            print_ratio(what, ours, flink, [1 / cpu.flink for cpu in rounds.flink[name]], "{:.0f}/s")
+            print_ratio(what, ours, f"{flink} with its broker", [1 / sum(cpu) for cpu in rounds.flink[name]], "{:.0f}/s")
 
 
 if __name__ == "__main__":

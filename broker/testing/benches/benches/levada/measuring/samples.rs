@@ -31,8 +31,7 @@ impl Samples {
     /// The lowest and the highest sample, with this number of decimals.
     pub(crate) fn spread(&self, decimals: usize) -> String {
         if self.0.len() == 1 {
-            // `measure.py` matches this text.
-            return "one turn".to_owned();
+            return "single run".to_owned();
         }
         let lowest = self.0.iter().copied().fold(f64::INFINITY, f64::min);
         let highest = self.0.iter().copied().fold(f64::NEG_INFINITY, f64::max);
