@@ -241,6 +241,7 @@ fn a_change_fails_if_its_inner_query_has_skipped_a_record() {
         ] {
             let error = node.error(sql).await.to_string();
             assert!(error.contains("offset 0 of orders"), "{sql}: {error}");
+            assert!(error.contains("list their keys in the statement"), "{sql}: {error}");
         }
         assert_eq!(node.rows("SELECT total FROM users").await, [json!({"total": 200})]);
     });
