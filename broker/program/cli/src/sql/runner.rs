@@ -273,8 +273,10 @@ impl<'t> Piece<'t> {
     }
 
     /// Previews a `DELETE` with a `SELECT`, whose warnings the prompt can show. `None` means no `DELETE`, or a failure.
-    async fn preview(&self, client: &Client, params: Vec<Box<RawValue>>) -> Option<Preview> {
+    async fn preview(&self, client: &Client, mut params: Vec<Box<RawValue>>) -> Option<Preview> {
         let sql = format!("SELECT COUNT(*) AS n{}", self.after_keyword("DELETE")?);
+        // The last parameters may belong to `RETURNING`.
+        params.truncate(split_statements(&sql).first()?.parameters);
         let mut response = client.sql(&SqlRequest { sql, params, ..SqlRequest::default() }).await.ok()?;
         let mut preview = Preview { start: self.extent.span.start, ..Preview::default() };
         while let Some(line) = response.next().await.ok()? {

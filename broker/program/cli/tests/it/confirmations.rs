@@ -121,7 +121,8 @@ fn on_a_terminal_a_change_with_a_warning_asks_and_no_statement_runs_twice() {
     assert_eq!(server.levada(&["sql", text]).code, Some(0));
     assert_eq!(server.levada(&["sql", "SELECT n FROM t", "--output", "ndjson"]).out, "{\"n\":334}\n");
 
-    let error = answer(&server, &["sql", "SELECT 1; DELETE FROM t WHERE n > 0 RETURNING n"], "n\n").failed(1);
+    let text = "SELECT 1; DELETE FROM t WHERE n > ? RETURNING n + ?";
+    let error = answer(&server, &["sql", text, "--param=0", "--param=1"], "n\n").failed(1);
     assert!(error.contains("selects 1 row"), "{error}");
 
     let printed = answer(&server, &["sql", "DELETE FROM t WHERE data->aa IS NULL"], "y\nn\n");

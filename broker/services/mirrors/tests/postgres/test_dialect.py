@@ -184,6 +184,7 @@ SELECT id, f IN (whole, 7) AS a, whole BETWEEN f AND f AS b, CASE exact WHEN f T
 SELECT id, exact = ANY(ARRAY[f]) AS a, (whole, id) = (f, 1) AS b FROM large
 SELECT a.id, b.id AS other FROM large a JOIN large b ON a.whole = b.f
 SELECT id FROM orders WHERE weight = ANY(ARRAY[0.5, 1.25]) OR weight IN (SELECT id FROM orders) OR weight > total
+SELECT id FROM large WHERE f IN (SELECT price FROM billing.orders) OR f > ANY (SELECT price FROM billing.orders)
 SELECT id FROM large WHERE whole IN (exact, f) -- warns: one number type
 SELECT id FROM large WHERE f IN (SELECT whole FROM large) -- warns: one number type
 SELECT id FROM large WHERE exact = ANY(ARRAY[f] || f) -- warns: one number type

@@ -129,4 +129,4 @@ SELECT s AS v FROM t WHERE code = 'ab'; -- rows: [] -- warning: write RTRIM(code
 SELECT s AS v FROM t WHERE span > '2 hours'; -- rows: [] -- warning: write span::INTERVAL
 SELECT s AS v FROM t WHERE j = '{"a": [1.0]}' AND j->'a' = '[1]'::jsonb; -- rows: ["new"]
 SELECT local + span AS v FROM t GROUP BY id, mail; -- rows: [10800000]
-SELECT j->'a' || '2' AS v FROM t; -- rows: ["[1]2"] -- warning: write JSON_CONCAT
+SELECT j->'a' || '2' AS v FROM t; -- rows: ["[1]2"] -- warning: write JSONB_CONCAT

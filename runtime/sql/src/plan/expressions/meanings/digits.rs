@@ -129,6 +129,10 @@ impl Check<'_> {
         let is_short = |part: &Type| {
             *part == Type::Double || part.digits().is_some_and(|(whole, scale)| u32::from(whole + scale) <= f64::DIGITS)
         };
+        // The whole of `IN (SELECT …)` stands for the columns of its query.
+        if let ExprKind::Query(subquery) = &value.expr.kind {
+            return !self.names.subquery_columns(subquery).iter().all(|column| column.sql_type.contains(is_short));
+        }
         !self.final_type(value.expr).is_some_and(|own| own.contains(is_short))
     }
 
