@@ -306,6 +306,7 @@ impl Parser<'_> {
             {
                 Self::subquery
             }
+            TokenKind::Symbol("+") if self.ahead(1).kind != TokenKind::Number => return self.positive(),
             TokenKind::Symbol("-" | "+") => Self::signed,
             TokenKind::Word if self.is_at("NOT") => Self::negated,
             TokenKind::Word if self.is_at("CASE") => Self::case,
@@ -368,12 +369,17 @@ impl Parser<'_> {
         let sign = if self.advance().is("-") { "-" } else { "" };
         match self.peek().kind {
             TokenKind::Number => Ok(ExprKind::Number(format!("{sign}{}", self.advance().text))),
-            _ if sign.is_empty() => {
-                self.needs.add(Feature::SqlSpellings);
-                Ok(self.operators(Precedence::Negate)?.kind)
-            }
             _ => Ok(ExprKind::Negate(self.operators(Precedence::Negate)?.into())),
         }
+    }
+
+    /// A unary plus has no node of its own.
+    fn positive(&mut self) -> Result<Expr, SqlError> {
+        let start = self.advance().span;
+        self.needs.add(Feature::SqlSpellings);
+        let Expr { kind, provenance, .. } = self.operators(Precedence::Negate)?;
+        let is_string = matches!(kind, ExprKind::String(_)) && provenance == Provenance::Plain;
+        Ok(self.node(kind, start)?.with(if is_string { Provenance::SignedString } else { provenance }))
     }
 
     fn negated(&mut self) -> Result<ExprKind, SqlError> {

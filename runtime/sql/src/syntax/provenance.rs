@@ -33,6 +33,8 @@ pub(crate) enum Provenance {
     ExtractedPart,
     /// A number in brackets. After `->`, the parser has converted a position from 0.
     Subscript,
+    /// A string literal after a unary plus. PostgreSQL reads that literal as a number.
+    SignedString,
     /// An operation without parentheses that PostgreSQL groups in another way, such as `a = b IN (c)`.
     OtherPrecedence,
     /// A part of a query over mirrored tables. The planner's notes have its PostgreSQL type under this index.
@@ -78,6 +80,7 @@ impl Provenance {
             | Self::Cast(_)
             | Self::ExtractedPart
             | Self::Subscript
+            | Self::SignedString
             | Self::OtherPrecedence
             | Self::Checked(_)
             | Self::Quotient(_) => Self::Plain,

@@ -216,7 +216,12 @@ SELECT name FROM customers WHERE ARRAY[id] @> '{C4CA4238-A0B9-2382-0DCC-509A6F75
 SELECT o.id, b.line FROM orders o JOIN billing.orders b ON b.paid = o.created -- warns: microseconds
 SELECT id FROM customers WHERE country = 'pt' -- warns: RTRIM
 SELECT id, CASE WHEN name > 'a' THEN country ELSE least(NULL, 'xyz') END FROM customers -- warns: RTRIM
-SELECT id FROM orders WHERE takes > '1 day' -- warns: ::INTERVAL
+SELECT id, takes > '1 day' AS a, takes BETWEEN '9 hours' AND '10 days' AS b, takes IN ('24 hours', '2 days') AS c FROM orders
+SELECT a.id, b.id AS other FROM orders a JOIN orders b ON a.takes::interval = b.takes -- warns: a >= b
+SELECT a.id, b.id AS other FROM orders a JOIN orders b ON a.status = b.status AND a.takes >= b.takes AND a.takes <= b.takes
+SELECT id FROM orders ORDER BY takes, id -- warns: ::INTERVAL
+SELECT id, + '12' FROM orders -- warns: plus sign
+SELECT id, + id::real FROM orders -- warns: does not shorten
 SELECT id, tags || 'x'::text FROM customers -- warns: concatenates strings
 SELECT min(tags) || min(NULL) FROM customers -- warns: computed NULL
 SELECT id, CASE WHEN name = 'ana' THEN NULL END || tags FROM customers -- warns: computed NULL

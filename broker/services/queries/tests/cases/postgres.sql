@@ -126,7 +126,8 @@ SELECT s AS v FROM t WHERE at IN (SELECT MAX(at) FROM t); -- rows: ["new"] -- wa
 SELECT a.s AS v FROM t a JOIN t b ON a.ms = b.ms WHERE a.at > '2026-01-01' AND a.at > a.local; -- rows: ["new"]
 SELECT local AT TIME ZONE 'Europe/Berlin' AS v FROM t; -- rows: [3600000]
 SELECT s AS v FROM t WHERE code = 'ab'; -- rows: [] -- warning: write RTRIM(code)
-SELECT s AS v FROM t WHERE span > '2 hours'; -- rows: [] -- warning: write span::INTERVAL
+SELECT s AS v FROM t WHERE span > '30 minutes' AND span < '2 hours'; -- rows: ["new"]
+SELECT s AS v FROM t ORDER BY span; -- rows: ["new"] -- warning: write span::INTERVAL
 SELECT s AS v FROM t WHERE j = '{"a": [1.0]}' AND j->'a' = '[1]'::jsonb; -- rows: ["new"]
 SELECT local + span AS v FROM t GROUP BY id, mail; -- rows: [10800000]
 SELECT j->'a' || '2' AS v FROM t; -- rows: ["[1]2"] -- warning: write JSONB_CONCAT

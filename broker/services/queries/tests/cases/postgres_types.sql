@@ -7,7 +7,7 @@
 SELECT s AS v FROM t WHERE at > '2026-01-31 12:00:00.0001+00'; -- rows: [] -- warning: times are read in milliseconds
 SELECT s AS v FROM t WHERE local < '1970-01-01 03:00+02'; -- rows: [] -- warning: and in UTC
 SELECT s AS v FROM t WHERE at > ? AND ms = ?; -- params: ["2026-01-31T12:00:00.000+01:00", 0] -- rows: ["new"]
-SELECT s AS v FROM t WHERE span = INTERVAL '1 hour'; -- rows: [] -- warning: write span::INTERVAL
+SELECT s AS v FROM t WHERE span = INTERVAL '1 hour'; -- rows: ["new"]
 SELECT s AS v FROM t WHERE span::INTERVAL = INTERVAL '1 hour'; -- rows: ["new"]
 SELECT code || LENGTH(code) || UPPER(code) AS v FROM t; -- rows: ["ab2AB"]
 SELECT a.s AS v FROM t a JOIN t b ON a.code = LEFT(b.code, 2); -- rows: [] -- warning: write RTRIM(a.code)

@@ -85,10 +85,15 @@ impl Check<'_> {
         let needed = intervals | if usage == Usage::Order { ORDERED } else { EQUATABLE };
         if common.roles & needed == 0 {
             self.warn_of_values(usage, values);
+        } else if common.roles & EQUATABLE == 0 && usage == Usage::Equality && self.is_like_join(usage, values) {
+            self.warn(format!(
+                "{} is an interval, and in a join a month does not equal 30 days: write a >= b AND a <= b for a = b",
+                self.names.shown(values[0].expr)
+            ));
         } else if values.iter().any(Value::is_double) && values.iter().any(|value| self.is_longer_than_double(value)) {
             self.warn(unknown_comparison(&self.names.shown(values[0].expr)));
         } else if let Some(time) = values.iter().find(|value| value.is_fine_time())
-            && self.joins_times(usage, values)
+            && self.is_like_join(usage, values)
         {
             if self.runs_once() && self.reads_only_mirrors() {
                 return self.names.planner.notes.compares_fine_times.set(true);
@@ -159,7 +164,7 @@ impl Check<'_> {
     }
 
     /// Whether two values of rows are tested for equality, or times of two sources for their order.
-    fn joins_times(&self, usage: Usage, values: &[Value<'_>]) -> bool {
+    fn is_like_join(&self, usage: Usage, values: &[Value<'_>]) -> bool {
         if usage == Usage::Equality {
             let of_rows =
                 values.iter().filter(|value| !trees::columns(value.expr).is_empty() || trees::has_subquery(value.expr));

@@ -125,6 +125,23 @@ impl Check<'_> {
         }
     }
 
+    /// Converts the strings in a comparison with an `interval` column. Otherwise `'9 days'` would exceed `'10 days'`.
+    pub(super) fn read_compared_intervals(&self, expr: &mut Expr, types: &mut [Known]) {
+        let operands = values(expr, types);
+        let has_column = operands.iter().any(|operand| operand.is(INTERVAL_TEXT) && !operand.is(TEXT));
+        if !has_column || operands.iter().any(|operand| operand.known.is_none()) {
+            return;
+        }
+        let is_string: Vec<_> =
+            operands.iter().map(|operand| operand.is(INTERVAL_TEXT) || text_of(operand.expr).is_some()).collect();
+        for ((operand, known), is_string) in expr.children_mut().into_iter().zip(types).zip(is_string) {
+            if is_string && let Some(length) = self.fill("INTERVAL(x)", &[&*operand]) {
+                *operand = length;
+                *known = Some(PostgresType::new(INTERVAL));
+            }
+        }
+    }
+
     /// Converts the literals of an arithmetic operator. Otherwise `at + '1 day'` would be a concatenation.
     pub(super) fn read_terms(&self, operator: Operator, expr: &mut Expr, types: &mut [Known]) {
         let operands = values(expr, types);

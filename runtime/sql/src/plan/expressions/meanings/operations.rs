@@ -112,6 +112,10 @@ impl<'a> Check<'a> {
             ExprKind::String(_) if let Some(origin) = notes.cast_type(expr) => {
                 return Some(PostgresType::of_sql(&Type::String, Some(&Meaning::Database(origin))));
             }
+            ExprKind::String(_) if expr.provenance == Provenance::SignedString => {
+                self.warn_of_result(expr, Some("a plus sign does not convert a string, so cast it to a number"));
+                return None;
+            }
             ExprKind::String(text) => return Some(PostgresType::of_literal(text)),
             ExprKind::Parameter(_) | ExprKind::Lambda { .. } | ExprKind::Map(_) => return None,
             // The literal of a `?` with an array or an object.
@@ -190,6 +194,7 @@ impl<'a> Check<'a> {
             _ if is_equality(expr) || is_comparison(expr) => {
                 let usage = if is_equality(expr) { Usage::Equality } else { Usage::Order };
                 self.read_literals(expr, &mut types, &all);
+                self.read_compared_intervals(expr, &mut types);
                 self.round_to_doubles(expr, &mut types, &all);
                 self.compare(usage, &values(expr, &types));
                 self.compare_rows_by_fields(expr);
