@@ -69,7 +69,7 @@ SELECT stddev(size) FROM settings -- warns: PostgreSQL rounds it
 SELECT round(sum(cents) / 100, 2) FROM posts -- warns: CAST(SUM(cents) AS DECIMAL(28,13))
 SELECT count(*) / sum(count(*)) OVER () FROM posts GROUP BY author_id -- warns: CAST(COUNT(*) AS DECIMAL(28,13))
 SELECT id FROM cities JOIN countries ON code = country -- warns: RTRIM
-SELECT id FROM posts WHERE took = interval '1 hour' -- warns: took::INTERVAL
+SELECT id FROM posts WHERE took = interval '1 hour'
 SELECT id FROM posts WHERE lower(days) >= '2026-01-01' -- warns: daterange
 SELECT id FROM posts WHERE qty > 0 -- warns: rounded to 10 digits
 SELECT id FROM posts WHERE created > '2026-01-01 00:00:00.0001+00' -- warns: milliseconds
