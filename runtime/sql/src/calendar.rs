@@ -29,6 +29,7 @@ const ORIGIN_YEAR: i64 = 2000;
 
 pub(crate) const UNKNOWN_UNIT: &str =
     "unknown unit: expected MILLISECOND, SECOND, MINUTE, HOUR, DAY, WEEK, MONTH, QUARTER, YEAR or DECADE";
+const MONTH_MS: i64 = 30 * DAY_MS;
 const NO_INTERVAL: Failure = Failure::Invalid("expected numbers with units, such as '1 day 2 hours'");
 
 /// A length of time. Months stay apart, because their lengths differ.
@@ -113,7 +114,12 @@ impl Interval {
 
     /// Returns the length in milliseconds, counting a month as 30 days.
     pub(crate) fn total_ms(self) -> Result<i64, Failure> {
-        self.months.checked_mul(30 * DAY_MS).and_then(|ms| ms.checked_add(self.ms)).ok_or(Failure::OVERFLOW)
+        self.months.checked_mul(MONTH_MS).and_then(|ms| ms.checked_add(self.ms)).ok_or(Failure::OVERFLOW)
+    }
+
+    /// Whether its length has another number of whole months than `months`, as `'40 days'` and `'1 month -1 day'` do.
+    pub(crate) fn overlaps_months(self) -> bool {
+        self.ms / MONTH_MS != 0 || self.months.signum() * self.ms.signum() < 0
     }
 
     /// Adds the interval to a time. The months come first, and a day that the new month lacks becomes its last day.

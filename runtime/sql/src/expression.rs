@@ -192,7 +192,7 @@ impl Bound {
     /// What stands for its value in `ORDER BY`.
     pub(crate) fn sort_key<'a>(&'a self, row: &[Value<'a>], faults: &mut Faults) -> Value<'a> {
         let value = self.evaluate(row, faults);
-        if self.ty == Type::Json {
+        if matches!(self.ty, Type::Json | Type::Struct(_)) {
             faults.note_kind(std::ptr::from_ref(self).addr(), &self.label, &value, ValueUse::Order);
         }
         value.into_sort_key()

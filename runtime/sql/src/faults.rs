@@ -163,21 +163,27 @@ impl Faults {
         self.count(WarningCode::Misread, subject, reason, value, &|| format!("with {part}{subject} {reason}"));
     }
 
-    /// Warns once if the values with one `id` are numbers and texts.
+    /// Warns once if the values with one `id` are of [mixed kinds](crate::mixed_kinds).
     pub(crate) fn note_kind(&mut self, id: usize, subject: &str, value: &Value<'_>, value_use: ValueUse) {
         let index = self.kinds.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
             self.kinds.push((id, SeenKinds::default()));
             self.kinds.len() - 1
         });
-        if let Some(text) = self.kinds[index].1.add(value, value_use) {
-            self.warn_of_text(subject, &text, value_use);
+        if let Some(misplaced) = self.kinds[index].1.add(value, value_use) {
+            self.warn_of_misplaced(subject, &misplaced, value_use);
         }
     }
 
-    /// Counts a record in which `subject` has met this text and a number.
+    /// Counts a record in which `subject` has met this text and a number, or this interval and one with months.
     #[cold]
-    pub(crate) fn warn_of_text(&mut self, subject: &str, text: &Value<'_>, value_use: ValueUse) {
-        self.doubt_part("a text among the numbers of ", subject, value_use.consequence(), text);
+    pub(crate) fn warn_of_misplaced(&mut self, subject: &str, value: &Value<'_>, value_use: ValueUse) {
+        if let Value::Struct(_) = value {
+            let reason = "that is not compared by its length, because other intervals have months: write \
+                          EXTRACT(EPOCH FROM …) around each interval";
+            self.doubt_part("an interval in ", subject, reason, value);
+        } else {
+            self.doubt_part("a text among the numbers of ", subject, value_use.consequence(), value);
+        }
     }
 
     /// Notes that the number of this record has met the text of an earlier one. A batch that has already warned of such

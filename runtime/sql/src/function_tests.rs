@@ -457,6 +457,10 @@ fn a_difference_of_times_is_a_number_that_compares_with_intervals() {
         j->to - j->from BETWEEN INTERVAL 2 DAYS AND INTERVAL 51 HOURS =>> true
         INTERVAL '2 days 02:30' = ABS(j->ms - j->to) =>> true
         DATE '2024-03-02' - DATE '2024-02-01' = INTERVAL 1 MONTH =>> true
+        INTERVAL 30 DAYS IS DISTINCT FROM INTERVAL 1 MONTH =>> false
+        NULLIF(INTERVAL 30 DAYS, INTERVAL 1 MONTH) =>> null
+        (CASE INTERVAL 30 DAYS WHEN INTERVAL 1 DAY THEN NULL WHEN INTERVAL 1 MONTH THEN INTERVAL 1 YEAR END)->months =>> 12
+        (CASE INTERVAL 30 DAYS WHEN INTERVAL 1 DAY THEN NULL ELSE INTERVAL 1 YEAR END)->months =>> 12
         DATE '2024-03-02' - 1 < DATE '2024-03-01' + INTERVAL 1 SECOND =>> true
         (j->to::TIMESTAMP - j->from) / INTERVAL 1 HOUR =>> 50
         EXTRACT(EPOCH FROM j->to - j->from) =>> 181800.0

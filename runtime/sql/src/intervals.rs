@@ -39,6 +39,18 @@ pub(crate) enum TimeOperation {
 }
 
 impl Interval {
+    /// Returns `None` for a value of another type.
+    #[inline]
+    pub(crate) fn of_value(value: &Value<'_>) -> Option<Self> {
+        let Value::Struct(fields) = value else { return None };
+        match &**fields {
+            [(first, Value::Int(months)), (second, Value::Int(ms))] if [&**first, &**second] == FIELDS => {
+                Some(Self { months: *months, ms: *ms })
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn value(self) -> Value<'static> {
         Value::Struct([(FIELDS[0].into(), Value::Int(self.months)), (FIELDS[1].into(), Value::Int(self.ms))].into())
     }
@@ -46,11 +58,7 @@ impl Interval {
 
 impl Arguments<'_, '_> {
     pub(crate) fn interval(&mut self, index: usize) -> Result<Interval, Failure> {
-        let Value::Struct(fields) = self.value(index) else { return Err(Failure::Null) };
-        match *fields {
-            [(_, Value::Int(months)), (_, Value::Int(ms))] => Ok(Interval { months, ms }),
-            _ => Err(Failure::Null),
-        }
+        Interval::of_value(&self.value(index)).ok_or(Failure::Null)
     }
 }
 
@@ -168,6 +176,18 @@ pub(crate) fn is_comparison(expr: &Expr) -> bool {
         }
         ExprKind::Between { .. } | ExprKind::In { .. } => true,
         _ => false,
+    }
+}
+
+/// Whether the expression compares its child with this index.
+pub(crate) fn is_compared(expr: &Expr, child: usize) -> bool {
+    match &expr.kind {
+        ExprKind::Binary { operator: Operator::IsDistinctFrom | Operator::IsNotDistinctFrom, .. } => true,
+        // The operand is followed by a value and a result for each `WHEN`.
+        ExprKind::Case { operand: Some(_), branches, .. } => {
+            child == 0 || (child % 2 == 1 && child < 2 * branches.len())
+        }
+        _ => is_comparison(expr),
     }
 }
 

@@ -1,9 +1,11 @@
-//! JSON values of one expression that are numbers in some rows and texts in others, as the cells `12`, `012` and `NA`
-//! of a file.
+//! Values of one expression that a sort or a join key does not compare by their meaning. JSON can be a number in some
+//! rows and a text in others, as the cells `12`, `012` and `NA` of a file are. Intervals compare their months first, so
+//! `'1 month'` comes after `'40 days'`.
 //!
 //! The results stay as they are, because stored states have their order and their keys. Not here: times in text
 //! (`time_order`).
 
+use crate::calendar::Interval;
 use crate::value::Value;
 
 /// What is done with the values, and so which texts go wrong among numbers.
@@ -20,9 +22,9 @@ pub(crate) enum ValueUse {
 /// What one expression has given so far.
 #[derive(Debug, Default)]
 pub(crate) struct SeenKinds {
-    has_number: bool,
-    /// The first text that goes wrong among numbers.
-    text: Option<Value<'static>>,
+    has_number_or_months: bool,
+    /// The first text that goes wrong among numbers, or the first interval that goes wrong among months.
+    misplaced: Option<Value<'static>>,
 }
 
 impl ValueUse {
@@ -40,7 +42,7 @@ impl ValueUse {
     }
 
     fn misplaces(self, value: &Value<'_>) -> bool {
-        let Value::Json(json) = value else { return false };
+        let Value::Json(json) = value else { return Interval::of_value(value).is_some_and(Interval::overlaps_months) };
         let Some(text) = json.strip_prefix('"').and_then(|json| json.strip_suffix('"')) else { return false };
         match self {
             Self::Order => number_in(value, text).is_none(),
@@ -55,31 +57,29 @@ impl ValueUse {
 }
 
 impl SeenKinds {
-    /// Returns the example of a text, once: when it has first seen both kinds.
+    /// Returns the misplaced value, once: when it has first seen both kinds.
     #[inline]
     pub(crate) fn add(&mut self, value: &Value<'_>, value_use: ValueUse) -> Option<Value<'static>> {
-        if is_number(value) {
-            if std::mem::replace(&mut self.has_number, true) {
-                return None;
-            }
-        } else if self.text.is_none() && value_use.misplaces(value) {
-            self.text = Some(value.borrowed().into_owned());
-        } else {
+        if self.has_number_or_months && self.misplaced.is_some() {
             return None;
         }
-        if self.has_number { self.text.clone() } else { None }
+        self.has_number_or_months |= is_number_or_has_months(value);
+        if self.misplaced.is_none() && value_use.misplaces(value) {
+            self.misplaced = Some(value.borrowed().into_owned());
+        }
+        if self.has_number_or_months { self.misplaced.clone() } else { None }
     }
 }
 
-/// The text, if one of two values that are ordered is a number and the other one is a text.
-pub(crate) fn text_beside_number<'v, 'a>(one: &'v Value<'a>, other: &'v Value<'a>) -> Option<&'v Value<'a>> {
-    let (number, text) = if is_number(one) { (one, other) } else { (other, one) };
-    (is_number(number) && ValueUse::Order.misplaces(text)).then_some(text)
+/// Returns the one of two ordered values that is misplaced beside the other, if there is one.
+pub(crate) fn misplaced_of<'v, 'a>(one: &'v Value<'a>, other: &'v Value<'a>) -> Option<&'v Value<'a>> {
+    let mut pairs = [(one, other), (other, one)].into_iter();
+    pairs.find(|(value, beside)| is_number_or_has_months(beside) && ValueUse::Order.misplaces(value)).map(|pair| pair.0)
 }
 
 #[inline]
-fn is_number(value: &Value<'_>) -> bool {
-    value.kind() == Value::Int(0).kind()
+fn is_number_or_has_months(value: &Value<'_>) -> bool {
+    value.kind() == Value::Int(0).kind() || Interval::of_value(value).is_some_and(|interval| interval.months != 0)
 }
 
 /// `text` is that of the value without its quotes. Most texts fail the quick test of their characters.

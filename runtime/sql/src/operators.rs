@@ -12,7 +12,7 @@ use crate::conversion::Conversion;
 use crate::error::SqlError;
 use crate::expression::{Arithmetic, Bound, Node, Test};
 use crate::faults::{Faults, excerpt};
-use crate::intervals::{INTERVAL, TimeOperation, is_comparison};
+use crate::intervals::{INTERVAL, TimeOperation, is_compared};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::syntax::{Expr, ExprKind, Name, Operator, REMOVE_FIELD, check_unique};
@@ -28,8 +28,10 @@ struct Operands(std::vec::IntoIter<Operand>);
 /// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda. `needs` gets the
 /// features of the operands that the node does not keep.
 pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_interval: bool, needs: &mut Needs) -> Typed {
-    if is_comparison(expr) {
-        operands.iter_mut().for_each(Operand::measure_interval);
+    for (index, operand) in operands.iter_mut().enumerate() {
+        if is_compared(expr, index) {
+            operand.measure_interval();
+        }
     }
     let span = expr.span;
     let mut operands = Operands(operands.into_iter());

@@ -15,7 +15,7 @@ use crate::expression::Bound;
 use crate::faults::{Fault, Faults};
 use crate::functions::{Aggregate, Statistic, with_texts};
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::mixed_kinds::{ValueUse, text_beside_number};
+use crate::mixed_kinds::{ValueUse, misplaced_of};
 use crate::scaled::Scaled;
 use crate::syntax::SortOrder;
 use crate::time_order::warn_of_text_order;
@@ -203,14 +203,14 @@ impl AggregateCall {
                     warn_of_text_order(&self.label, &item, faults);
                 }
                 if self.is_extreme
-                    && matches!(item, Value::Json(_))
+                    && matches!(item, Value::Json(_) | Value::Struct(_))
                     && let Some((_, first)) = state.lists[list].first(rule)?
-                    && let Some(text) = text_beside_number(&first, &item)
+                    && let Some(misplaced) = misplaced_of(&first, &item)
                 {
-                    if text.kind() == item.kind() {
-                        faults.warn_of_text(&self.label, text, ValueUse::Order);
+                    if misplaced.kind() == item.kind() {
+                        faults.warn_of_misplaced(&self.label, misplaced, ValueUse::Order);
                     } else {
-                        faults.warn_of_earlier_text(&self.label, text);
+                        faults.warn_of_earlier_text(&self.label, misplaced);
                     }
                 }
                 match rule.keeps_all() {

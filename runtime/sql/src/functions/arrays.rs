@@ -287,8 +287,8 @@ fn sort(call: &mut Call<'_>) -> Result<Function, SqlError> {
             warn_of_text_order(&label, &values[pair[0]], args.faults());
         }
         let mut kinds = SeenKinds::default();
-        if let Some(text) = values.iter().find_map(|value| kinds.add(value, ValueUse::Order)) {
-            args.faults().warn_of_text(&label, &text, ValueUse::Order);
+        if let Some(misplaced) = values.iter().find_map(|value| kinds.add(value, ValueUse::Order)) {
+            args.faults().warn_of_misplaced(&label, &misplaced, ValueUse::Order);
         }
         Ok(Value::Array(order.into_iter().map(|index| values[index].clone()).collect()))
     }))

@@ -6,6 +6,7 @@ use levada_model::Feature;
 
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
+use crate::calendar::Interval;
 use crate::call::{Call, Function};
 use crate::conversion::Conversion;
 use crate::error::SqlError;
@@ -170,7 +171,12 @@ fn try_cast(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn null_if(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(call.unify(0..2)?, |args| {
         let value = args.some(0)?;
-        Ok(if value.compare(&args.value(1)).is_eq() { Value::Null } else { value })
+        let other = args.value(1);
+        let is_equal = match [&value, &other].map(Interval::of_value) {
+            [Some(one), Some(other)] => one.total_ms()? == other.total_ms()?,
+            _ => value.compare(&other).is_eq(),
+        };
+        Ok(if is_equal { Value::Null } else { value })
     }))
 }
 
@@ -192,8 +198,8 @@ pub(super) fn extreme_of<'a>(
     let mut best: Option<(Value<'_>, Value<'_>)> = None;
     let mut kinds = SeenKinds::default();
     for value in values.filter(|value| !value.is_null()) {
-        if let Some(text) = kinds.add(&value, ValueUse::Order) {
-            faults.warn_of_text(label, &text, ValueUse::Order);
+        if let Some(misplaced) = kinds.add(&value, ValueUse::Order) {
+            faults.warn_of_misplaced(label, &misplaced, ValueUse::Order);
         }
         let key = value.clone().into_sort_key();
         if let Some((best_key, _)) = &best {

@@ -15,6 +15,7 @@ use crate::conversion::Conversion;
 use crate::error::SqlError;
 use crate::expression::{Bound, Node};
 use crate::formats::{KeyLayout, invalid};
+use crate::intervals::INTERVAL;
 use crate::mixed_kinds::ValueUse;
 use crate::syntax::{Expr, Name, PartParser};
 use crate::types::Type;
@@ -119,7 +120,7 @@ pub(crate) fn bind_key(value: &Expr, to: &Type, scope: &mut dyn Scope) -> Result
     Ok(convert_key(Operand { bound: bind(value, scope)?, span: value.span }, to))
 }
 
-/// Binds one part of a key. It warns of numbers and strings that mean the same, but are not partners.
+/// Binds one part of a key. It warns of values that mean the same, but are not partners.
 pub(crate) fn bind_checked_key(
     value: &Expr,
     to: &Type,
@@ -127,7 +128,7 @@ pub(crate) fn bind_checked_key(
     scope: &mut dyn Scope,
 ) -> Result<Bound, SqlError> {
     let mut bound = bind(value, scope)?;
-    if matches!((bound.ty(), to), (_, Type::Json) | (Type::Json, Type::String)) {
+    if matches!((bound.ty(), to), (_, Type::Json) | (Type::Json, Type::String)) || *to == *INTERVAL {
         let value_use = if count > 1 && *to == Type::Json { ValueUse::JoinKeyPart } else { ValueUse::JoinKey };
         let ty = bound.ty().clone();
         let label = bound.label().to_owned();
