@@ -178,7 +178,7 @@ impl Faults {
     #[cold]
     pub(crate) fn warn_of_misplaced(&mut self, subject: &str, value: &Value<'_>, value_use: ValueUse) {
         if let Value::Struct(_) = value {
-            let reason = "that is not compared by its length, because other intervals have months: write \
+            let reason = "that is not compared by its length, because months are compared first: write \
                           EXTRACT(EPOCH FROM …) around each interval";
             self.doubt_part("an interval in ", subject, reason, value);
         } else {

@@ -73,8 +73,10 @@ impl SeenKinds {
 
 /// Returns the one of two ordered values that is misplaced beside the other, if there is one.
 pub(crate) fn misplaced_of<'v, 'a>(one: &'v Value<'a>, other: &'v Value<'a>) -> Option<&'v Value<'a>> {
-    let mut pairs = [(one, other), (other, one)].into_iter();
-    pairs.find(|(value, beside)| is_number_or_has_months(beside) && ValueUse::Order.misplaces(value)).map(|pair| pair.0)
+    if !is_number_or_has_months(one) && !is_number_or_has_months(other) {
+        return None;
+    }
+    [one, other].into_iter().find(|value| ValueUse::Order.misplaces(value))
 }
 
 #[inline]
