@@ -97,10 +97,15 @@ pub(crate) fn hopping(setting: &Setting<'_>) {
 
 /// A count whose records change their partition, and the number of cores that it uses.
 pub(crate) fn regroup(setting: &Setting<'_>) {
-    let count = Workload::count("tumbling count, regrouped from 4 partitions", TUMBLING);
+    let count = Workload::count("tumbling count, repartitioned from 4 partitions", TUMBLING);
     let [Rates { cpu, wall }] = Loaded::keyed(setting.dir, setting, 4).measure([count]);
     let ours = format!("{wall:.0}/s of wall time ({})", wall.spread(0));
-    table::row("cores that the regrouped count uses", &ours, &format!("{cpu:.0}/s of CPU time"), wall.ratio_to(&cpu));
+    table::row(
+        "cores that the repartitioned count uses",
+        &ours,
+        &format!("{cpu:.0}/s of CPU time"),
+        wall.ratio_to(&cpu),
+    );
 }
 
 /// One record at a time through an idle count that regroups: from its request until its row can be read.
@@ -134,7 +139,7 @@ pub(crate) fn single(setting: &Setting<'_>) {
     let [ms, until_row, all] = measured.map(|mut values| median(values.split_off(1)));
     let figure =
         format!("its row after {ms:.1} ms and {until_row} syncs, its own included; {all} with the release of its time");
-    table::figure("a single record through a regrouped count", &figure);
+    table::figure("a single record through a repartitioned count", &figure);
 }
 
 /// The syncs of `levada serve --demo` without a client, after its processors have caught up with the feed.

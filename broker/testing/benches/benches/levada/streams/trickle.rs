@@ -19,7 +19,7 @@ const KEYS: u64 = 24;
 pub(super) fn measure(setting: &Setting<'_>) {
     let records = setting.records.div_ceil(10_000);
     let counts = (0..10).map(|n| format!("CREATE TABLE c{n} AS SELECT u, COUNT(*) AS c FROM t GROUP BY u"));
-    measure_queries("ten regrouped counts", &setting.dir.join("counts"), counts, records);
+    measure_queries("ten repartitioned counts", &setting.dir.join("counts"), counts, records);
     let filters = (0..100).map(|n| format!("CREATE STREAM f{n} AS SELECT * FROM t WHERE n = {n}"));
     measure_queries("100 filters that drop it", &setting.dir.join("filters"), filters, records);
 }
