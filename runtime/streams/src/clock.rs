@@ -1,12 +1,12 @@
 //! The rules that decide which rows appear: how far a reader reads, when it waits for writers, and when its records
-//! advance stream time. Regroup tasks, queries in memory and dry runs all follow them.
+//! advance stream time. Repartition tasks, queries in memory and dry runs all follow them.
 //!
 //! Each clock is a state machine: each event is a method, and the time is an argument.
 //!
 //! | clock | who has one | its events decide |
 //! |---|---|---|
-//! | [`RoundClock`] | a regroup task, and a query | the steps of a round, and the part of each source that belongs to the round |
-//! | [`TaskClock`] | a regroup task | which records are held, and when their times are released |
+//! | [`RoundClock`] | a repartition task, and a query | the steps of a round, and its part of each source |
+//! | [`TaskClock`] | a repartition task | which records are held, and when their times are released |
 //! | [`StageClock`] | each stage in memory | the same, at the end of each round |
 //!
 //! The last two share the rules of `hold` and `mixed`.
@@ -31,7 +31,7 @@ pub use mixed::PendingRows;
 pub use rounds::{RoundBounds, RoundClock, RoundOrder, RoundStep, SourceEnd, SourceSelection};
 pub use stage::StageClock;
 
-/// The held stream time of a regroup task. The default clock holds no record.
+/// The held stream time of a repartition task. The default clock holds no record.
 pub struct TaskClock<Time> {
     hold: Hold<Time>,
     /// The state of mixed sources, set once a source is mixed. It stays, because a deleted writer's records stay too.

@@ -454,7 +454,7 @@ pub const PROCESSOR_UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// Segment size of a processor's internal topics.
 pub const PROCESSOR_SEGMENT_BYTES: u64 = 16 << 20;
 /// Maximum backlog in one partition of a processor's repartition topic. Above it, the processor pauses repartitioning.
-pub const PROCESSOR_REGROUPED_BYTES_MAX: u64 = 1 << 30;
+pub const PROCESSOR_REPARTITIONED_BYTES_MAX: u64 = 1 << 30;
 /// Maximum number of lines in a processor's log. New lines replace the oldest.
 pub const PROCESSOR_LOG_LINES_MAX: usize = 1_000;
 /// Maximum number of hopping or sliding windows that one record can update. If a built-in aggregate emits only the

@@ -62,7 +62,7 @@ impl AcceptedWarnings {
 }
 
 impl AcceptedOfProcessor {
-    /// The last accepted occurrence. When keys are regrouped, the findings move to another topic, where the time
+    /// The last accepted occurrence. When keys are repartitioned, the findings move to another topic, where the time
     /// decides alone.
     pub fn in_partition(&self, topic: TopicId, partition: PartitionIndex) -> Option<Occurrence> {
         if self.partitions.iter().all(|(id, ..)| *id != topic) {

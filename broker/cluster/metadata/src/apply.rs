@@ -105,8 +105,8 @@ impl Image {
             }
             Command::ResetProcessor { name, layout } => self.reset_state(name, layout),
             Command::ResetPositions { name, reset, with } => self.reset_positions(name, reset, with.as_deref()),
-            Command::BeginRegroup { name, change_log } => self.begin_regroup(name, *change_log),
-            Command::RegroupProcessor { name, layout } => self.regroup_state(name, layout),
+            Command::BeginRegroup { name, change_log } => self.begin_repartition(name, *change_log),
+            Command::RegroupProcessor { name, layout } => self.repartition_state(name, layout),
             Command::PauseProcessor { name, paused } => self.pause_processor(name, *paused),
             Command::DeleteProcessor { name, keep_state } => self.delete_processor(name, *keep_state),
             Command::Declare { name, declaration } => {

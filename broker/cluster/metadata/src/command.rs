@@ -175,7 +175,7 @@ pub enum Command {
         /// The change log of its present generation.
         change_log: TopicId,
     },
-    /// Makes the operator tasks of a processor read regrouped records. They keep their state.
+    /// Makes the operator tasks of a processor read repartitioned records. They keep their state.
     RegroupProcessor {
         name: ProcessorName,
         /// The present layout, with an id for the new topic, and the positions at which the operator tasks have

@@ -409,7 +409,7 @@ impl Image {
         self.resets.insert(name.clone(), Arc::new(reset));
         let Some(mut state) = self.states.remove(shadow) else { return };
         let layout = &mut Arc::make_mut(&mut state).layout;
-        // Without regrouping, the positions also name the only input.
+        // Without repartitioning, the positions also name the only input.
         if layout.groups.is_none() && !positions.is_empty() {
             layout.positions.clear();
         }

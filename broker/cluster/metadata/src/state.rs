@@ -27,7 +27,7 @@ pub struct StateImage {
     pub layout: StateLayout,
     /// Whether the processor was paused since the generation began. Then every document may follow.
     pub is_empty: bool,
-    /// Whether the operator tasks must stay stopped, because the change to regrouped records has begun.
+    /// Whether the operator tasks must stay stopped, because the change to repartitioned records has begun.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_regrouping: bool,
     /// Whether the restore of a backup has begun this generation, and with which records.
@@ -58,7 +58,7 @@ pub struct StateLayout {
     pub task_count: u32,
     /// The identity of the change log, drawn by the proposer.
     pub change_log: TopicId,
-    /// The identity of the topic with the regrouped records; none while the operator tasks read the source.
+    /// The identity of the topic with the repartitioned records; none while the operator tasks read the source.
     pub groups: Option<TopicId>,
     /// The identity of its sink, if that is the topic from which the next stage of its query reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -102,7 +102,7 @@ impl StateLayout {
         internal_name(processor, "state")
     }
 
-    /// The name of the topic with a processor's regrouped records.
+    /// The name of the topic with a processor's repartitioned records.
     pub fn groups_name(processor: &ProcessorName) -> TopicName {
         internal_name(processor, "groups")
     }
@@ -127,7 +127,7 @@ impl StateLayout {
         self.groups.unwrap_or_else(|| self.positions[0].topic)
     }
 
-    /// Says to which topic the offsets of the operator tasks belong: 0 for the source, 1 for the regrouped records.
+    /// Says to which topic the offsets of the operator tasks belong: 0 for the source, 1 for the repartitioned records.
     pub fn input_version(&self) -> u32 {
         u32::from(self.groups.is_some())
     }
@@ -268,7 +268,7 @@ impl Image {
     }
 
     /// Stops the operator tasks that read the source.
-    pub(crate) fn begin_regroup(&mut self, name: &ProcessorName, change_log: TopicId) -> Result<Applied, Refusal> {
+    pub(crate) fn begin_repartition(&mut self, name: &ProcessorName, change_log: TopicId) -> Result<Applied, Refusal> {
         let state = self.states.get_mut(name);
         let state = state.filter(|state| state.layout.groups.is_none() && state.layout.change_log == change_log);
         let state = state.ok_or_else(|| Refusal::StateChanged(name.clone()))?;
@@ -278,8 +278,8 @@ impl Image {
         Ok(Applied::Done)
     }
 
-    /// Puts the topic for regrouped records between the source and the operator tasks.
-    pub(crate) fn regroup_state(&mut self, name: &ProcessorName, layout: &StateLayout) -> Result<Applied, Refusal> {
+    /// Puts the topic for repartitioned records between the source and the operator tasks.
+    pub(crate) fn repartition_state(&mut self, name: &ProcessorName, layout: &StateLayout) -> Result<Applied, Refusal> {
         let state = self.states.get_mut(name).filter(|state| {
             let old = &state.layout;
             old.groups.is_none() && (old.change_log, old.task_count) == (layout.change_log, layout.task_count)

@@ -78,7 +78,7 @@ impl OpenCut {
         positions.groups.extend(self.groups.iter().filter(|group| !group.offsets.is_empty()).cloned());
     }
 
-    /// Whether no processor of a later image was created, reset, regrouped or given another document since.
+    /// Whether no processor of a later image was created, reset, repartitioned or given another document since.
     pub(crate) fn is_current(&self, image: &Image) -> bool {
         image.processors.keys().chain(image.states.keys()).all(|name| self.is_unchanged(name, image))
     }

@@ -24,7 +24,7 @@ use crate::task_error::Halt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TaskId {
     Forward(PartitionKey),
-    Regroup,
+    Repartition,
     Operator(PartitionIndex),
     /// The only task of a materialized view.
     View,
@@ -63,12 +63,12 @@ pub(crate) struct Definition {
 }
 
 impl TaskId {
-    /// The id of an operator task or a regroup task is the same in all generations and for all inputs, so that it
+    /// The id of an operator task or a repartition task is the same in all generations and for all inputs, so that it
     /// fences all earlier ones.
     pub(crate) fn transactional_id(self, name: &ProcessorName) -> TransactionalId {
         let (topic, partition) = match self {
             Self::Forward(source) => source,
-            Self::Regroup | Self::View => (TopicId(Uuid::max()), PartitionIndex(0)),
+            Self::Repartition | Self::View => (TopicId(Uuid::max()), PartitionIndex(0)),
             Self::Operator(index) => (TopicId(Uuid::nil()), index),
         };
         TransactionalId::of_processor(name, topic, partition)
@@ -229,7 +229,7 @@ impl Definition {
             None if self.image.spec.view().is_some() => TaskId::View,
             None => TaskId::Forward((topic, index)),
             Some(layout) if topic == layout.input() && index.0 < layout.task_count => TaskId::Operator(index),
-            Some(_) => TaskId::Regroup,
+            Some(_) => TaskId::Repartition,
         }
     }
 
@@ -278,7 +278,7 @@ fn locate_view_task(metadata: &Image, sink: &TopicName) -> BTreeMap<TaskId, Task
     first.map(|row| (TaskId::View, TaskLocation::at_leader(row))).into_iter().collect_tree()
 }
 
-/// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its
+/// The repartition task follows the first partition of the first source. A task whose partition is deleted follows its
 /// change log. Also returns the partition that each operator task follows.
 fn locate_window_tasks(
     metadata: &Image,
@@ -291,7 +291,7 @@ fn locate_window_tasks(
     let log = &metadata.topics[&StateLayout::change_log_name(name)];
     let input = metadata.topics.get(&StateLayout::groups_name(name)).or(source);
     let windows = (0..layout.task_count).map(|index| (TaskId::Operator(PartitionIndex(index)), input, index as usize));
-    let rows = windows.chain(layout.groups.map(|_| (TaskId::Regroup, source, 0))).map(|(task, topic, index)| {
+    let rows = windows.chain(layout.groups.map(|_| (TaskId::Repartition, source, 0))).map(|(task, topic, index)| {
         let row = topic.and_then(|topic| topic.partitions.get(index)).filter(|row| row.stage != Stage::Dropped);
         (task, row.unwrap_or(&log.partitions[index]))
     });

@@ -101,7 +101,7 @@ impl OperatorPlan {
     /// Whether the operator is an aggregate or a rank over a table, which gets the old row of each change.
     pub(crate) fn subtracts(&self) -> bool {
         self.options == OperatorOptions::Subtracting
-            || (self.options == OperatorOptions::Rank && self.properties.routing == Routing::Regrouped)
+            || (self.options == OperatorOptions::Rank && self.properties.routing == Routing::Repartitioned)
     }
 
     /// Whether the operator has an SQL aggregate whose result depends on the order of its records.
@@ -177,7 +177,7 @@ impl OperatorPlan {
             let stored = output.stored.as_deref();
             let role = role(output);
             let item_index = match previous {
-                // Until all nodes are upgraded, regrouped records lack their index.
+                // Until all nodes are upgraded, repartitioned records lack their index.
                 Some((position, index)) if origin == Some(position) => output.item_index.max(index + 1),
                 _ => output.item_index,
             };

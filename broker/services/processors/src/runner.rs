@@ -66,7 +66,7 @@ pub(crate) struct Runner {
     /// Whether a task has panicked since the stores were created. Its windows may be half changed.
     has_panicked: bool,
     /// Whether an operator task has found a group of another task.
-    must_regroup: bool,
+    must_repartition: bool,
     /// The waiters for changes of the processor's topics.
     waiters: Vec<WaitingReader>,
 }
@@ -88,7 +88,7 @@ impl Runner {
             stores: None,
             keepers: BTreeMap::new(),
             has_panicked: false,
-            must_regroup: false,
+            must_repartition: false,
             waiters: Vec::new(),
         }
     }
@@ -141,7 +141,7 @@ impl Runner {
             match self.start(&processors, &definition).await {
                 Ok(()) => {}
                 // The metadata have changed.
-                Err(Halt::Regroup | Halt::Finished) => continue,
+                Err(Halt::Repartition | Halt::Finished) => continue,
                 Err(Halt::Shutdown) => return,
                 Err(_) if definition.is_outdated(&processors.engine) => continue,
                 Err(Halt::Failed(failure)) => self.fail(failure),
@@ -231,7 +231,7 @@ impl Runner {
         self.failure = self.find_running_cycle(processors, &next.image);
         if self.stores.as_ref().map(|stores| &stores.shared.layout) != next.state.as_ref().map(|state| &state.layout) {
             self.drop_stores().await;
-            self.must_regroup = false;
+            self.must_repartition = false;
             self.control.progress.lock().clear();
             self.control.unchecked.modify(BTreeSet::clear);
         }
@@ -292,7 +292,7 @@ impl Runner {
                 partitions.iter().for_each(|partition| _ = self.running.remove(partition));
                 match end {
                     TaskEnd::Stopped => (),
-                    TaskEnd::Regroup => self.must_regroup = true,
+                    TaskEnd::Repartition => self.must_repartition = true,
                     TaskEnd::Failed(failure) => self.fail(failure),
                 }
             }

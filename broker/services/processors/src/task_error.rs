@@ -21,8 +21,8 @@ pub(crate) struct Failure {
 pub(crate) enum TaskEnd {
     /// The task was stopped, or has nothing left to do. Its work is committed unless the engine closes.
     Stopped,
-    /// The task's work is committed, and the processor must regroup its records from here on.
-    Regroup,
+    /// The task's work is committed, and the processor must repartition its records from here on.
+    Repartition,
     /// The processor must stop.
     Failed(Failure),
 }
@@ -40,7 +40,7 @@ pub(crate) enum Halt {
     /// The runner decides what follows.
     Finished,
     /// The next records have a group that belongs to another task.
-    Regroup,
+    Repartition,
     /// The engine is closed or dropped.
     Shutdown,
 }
@@ -55,7 +55,7 @@ impl Halt {
     pub(crate) fn into_reason(self) -> String {
         match self {
             Self::Restart(reason) | Self::Backoff(reason) | Self::Failed(Failure { reason, .. }) => reason,
-            Self::Finished | Self::Regroup => "the metadata have changed".to_owned(),
+            Self::Finished | Self::Repartition => "the metadata have changed".to_owned(),
             Self::Shutdown => "the engine is closing".to_owned(),
         }
     }

@@ -32,7 +32,7 @@ pub struct ProcessorInfo {
     /// What the readers of its result are told, also because of earlier processors. `warnings` may have some of the
     /// same causes.
     pub result_warnings: Vec<Warning>,
-    /// One task for each source partition, then one for each partition of the regrouped records. The list is empty
+    /// One task for each source partition, then one for each partition of the repartitioned records. The list is empty
     /// while the positions are being loaded. Tasks report only what is committed and can be read.
     pub tasks: Vec<ProcessorTask>,
 }

@@ -38,7 +38,7 @@ const BEHIND_MS_MIN: i64 = 60 * 60 * 1_000;
 /// holds stream time back only for [`HOLD`], which is no reason for a warning.
 const BRIEF_ACTIVITY: Duration = Duration::from_secs(3);
 
-/// What a regroup task finds when it begins to hold records.
+/// What a repartition task finds when it begins to hold records.
 #[derive(Clone, Copy, Debug)]
 pub struct HoldStart<'a> {
     /// The end of each source.
@@ -49,7 +49,7 @@ pub struct HoldStart<'a> {
     pub windows: WindowOptions,
     /// The number of operator tasks.
     pub task_count: usize,
-    /// Earlier regroup tasks may have left held records, up to this time.
+    /// Earlier repartition tasks may have left held records, up to this time.
     pub processed: Option<Timestamp>,
 }
 
@@ -75,7 +75,7 @@ pub struct ReleasedTime {
     pub shared: Option<Timestamp>,
 }
 
-/// A release that a regroup task must write.
+/// A release that a repartition task must write.
 #[derive(Debug)]
 pub struct Release {
     /// What the release says.
@@ -123,7 +123,7 @@ struct SourceTime {
 struct TaskTime {
     /// The latest time of the task's held records.
     held: Option<Timestamp>,
-    /// The latest time of the held records that this regroup task has written. The times of earlier tasks are only
+    /// The latest time of the held records that this repartition task has written. The times of earlier tasks are only
     /// guessed.
     taken: Option<Timestamp>,
     /// Records before this time close none of its windows.
@@ -133,7 +133,7 @@ struct TaskTime {
 /// Held stream time. Before the hold has [begun](Self::begin_hold), the records and the activity of a source have no
 /// effect.
 impl<Time: ClockTime> TaskClock<Time> {
-    /// Begins to hold records for the operator tasks of a regroup task.
+    /// Begins to hold records for the operator tasks of a repartition task.
     pub fn begin_hold(&mut self, start: HoldStart<'_>, now: Time) {
         let HoldStart { history_ends, has_history, windows, task_count, processed } = start;
         let sources = history_ends.iter().map(|end| SourceTime {
@@ -155,7 +155,7 @@ impl<Time: ClockTime> TaskClock<Time> {
     }
 
     /// Gives all operator tasks one stream time, after the hold has begun. `reached` is the [shared
-    /// time](Self::shared_time) of the regroup task before this one.
+    /// time](Self::shared_time) of the repartition task before this one.
     pub fn share_time(&mut self, reached: Option<Timestamp>) {
         debug_assert!(self.has_hold(), "the start of a hold would forget the shared time");
         self.hold.is_shared = true;

@@ -32,7 +32,7 @@ pub struct PendingRows {
     pub tasks: Vec<(Timestamp, Timestamp)>,
 }
 
-/// The checks of one regroup task.
+/// The checks of one repartition task.
 pub(super) struct MixedSources<Time> {
     check: Option<Check>,
     /// When a task may ask the writers again.

@@ -15,8 +15,8 @@ use super::mixed::PendingRows;
 /// which a stage [needs the writers](super::StageClock::needs_writers).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoundOrder {
-    /// A regroup task waits after it has noted the ends. Its merge stops at the earliest record beyond them, which may
-    /// be a result of a writer.
+    /// A repartition task waits after it has noted the ends. Its merge stops at the earliest record beyond them, which
+    /// may be a result of a writer.
     EndsFirst,
     /// A query without a join has no further wait.
     Plain,

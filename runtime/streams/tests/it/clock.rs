@@ -216,7 +216,7 @@ fn steps_of_round(clock: &mut RoundClock<Duration>, needs_writers: bool) -> Vec<
     }
 }
 
-/// The clock of a regroup task with one operator task, which has started at time 0 and at the offsets 0.
+/// The clock of a repartition task with one operator task, which has started at time 0 and at the offsets 0.
 fn task_clock(history_ends: &[Offset]) -> TaskClock<Duration> {
     let has_history = history_ends.iter().any(|end| end.0 > 0);
     let mut clock = TaskClock::default();

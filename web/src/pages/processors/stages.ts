@@ -53,7 +53,7 @@ export function stageThatWrites(topic: string): string | undefined {
   return /^__processor\.(.+)\.rows$/.exec(topic)?.[1];
 }
 
-/** The tasks that read the sources. A processor that regroups its records has more tasks, which read an internal topic. */
+/** The tasks that read the sources. A processor that repartitions its records has more tasks, which read an internal topic. */
 export function sourceTasks({ tasks }: { tasks: Task[] }) {
   return tasks.filter((task) => !readsGroups(task));
 }

@@ -144,7 +144,7 @@ impl Draw<'_> {
                 name: processor,
             },
             2 => BeginRegroup { name: processor, change_log: self.topic_id_near(change_log) },
-            2 => RegroupProcessor { layout: self.regrouped_layout(&processor), name: processor },
+            2 => RegroupProcessor { layout: self.repartitioned_layout(&processor), name: processor },
             2 => PauseProcessor { name: processor, paused: self.one_in(2) },
             2 => DeleteProcessor { name: processor, keep_state: self.one_in(2) },
             1 => SetProcessorOwner { name: processor, owner: self.owner() },

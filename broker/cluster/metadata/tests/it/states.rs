@@ -116,7 +116,7 @@ fn any_document_may_follow_a_reset_until_the_processor_runs_again() {
 }
 
 #[test]
-fn a_regrouping_begins_only_in_its_own_generation_and_only_once() {
+fn a_repartitioning_begins_only_in_its_own_generation_and_only_once() {
     let mut image = nothing();
     assert_eq!(put(&mut image, 10), Ok(1));
     let [old, begin] = [9, 10].map(|id| Command::BeginRegroup { name: name(), change_log: layout(id).change_log });

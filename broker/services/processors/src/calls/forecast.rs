@@ -76,9 +76,9 @@ impl ProcessorService {
     }
 }
 
-/// The sources of a processor, and the topic of its regrouped records.
+/// The sources of a processor, and the topic of its repartitioned records.
 fn inputs(image: &Image, name: &ProcessorName) -> Vec<TopicId> {
     let sources = image.processors.get(name).into_iter().flat_map(|processor| &processor.spec.sources);
-    let regrouped = image.states.get(name).and_then(|state| state.layout.groups);
-    sources.filter_map(|source| Some(image.topics.get(&source.topic)?.id)).chain(regrouped).collect()
+    let repartitioned = image.states.get(name).and_then(|state| state.layout.groups);
+    sources.filter_map(|source| Some(image.topics.get(&source.topic)?.id)).chain(repartitioned).collect()
 }

@@ -264,7 +264,7 @@ pub(crate) fn new_layout(
     let task_count =
         if properties_of(spec).is_some_and(|properties| properties.routing == Routing::OneTask) { 1 } else { largest };
     let fits = spec.sources.len() == 1 && positions.len() == task_count as usize;
-    // Only a regroup task can hold stream time back.
+    // Only a repartition task can hold stream time back.
     let is_direct = fits && reads_directly(spec, task_count) && !has_mixed_source(image, spec);
     Ok(StateLayout {
         task_count,
@@ -275,13 +275,13 @@ pub(crate) fn new_layout(
     })
 }
 
-/// Whether each operator task can read one partition of the only source, without regrouping.
+/// Whether each operator task can read one partition of the only source, without repartitioning.
 fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
     let Some(properties) = properties_of(spec).filter(|properties| properties.routing == Routing::ByGroup) else {
         return false;
     };
-    // SQL decodes keys, so records with different bytes as their key can belong to one group. Only a regroup task can
-    // share time.
+    // SQL decodes keys, so records with different bytes as their key can belong to one group. Only a repartition task
+    // can share time.
     if spec.has_sql() || properties.stream_time == StreamTime::Shared {
         return task_count == 1;
     }

@@ -91,7 +91,7 @@ pub(crate) async fn explain_window(
     (explanation.expired, explanation.truncated) = (first != Some(*offsets.start()), history.next < until);
 
     let pipeline = match history.topic.name().is_internal() {
-        true => Pipeline::regrouped(&operator_plan.spec, &operator_plan.properties),
+        true => Pipeline::repartitioned(&operator_plan.spec, &operator_plan.properties),
         false => Pipeline::new(&spec, history.topic.name()),
     };
     let steps = Steps::new(engine, &user, Arc::new(pipeline?), true).await?;

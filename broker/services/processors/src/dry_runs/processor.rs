@@ -1,7 +1,7 @@
 //! Dry runs of processors' documents on stored records. They run [in memory](MemoryRun), as queries do. There are as
-//! many operators as a new processor has tasks, and they get the records in the order in which a regroup task writes
-//! them. So the same records are late. `idle_ms` has no effect here, and the wall clock does not jump to the present:
-//! only records and `until` move stream time.
+//! many operators as a new processor has tasks, and they get the records in the order in which a repartition task
+//! writes them. So the same records are late. `idle_ms` has no effect here, and the wall clock does not jump to the
+//! present: only records and `until` move stream time.
 
 use levada_api::RulesByTopic;
 use levada_engine::{EngineHandle, FetchError, ModuleUser};

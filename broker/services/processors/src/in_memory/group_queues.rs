@@ -13,7 +13,7 @@ use super::groups::{KeyedRow, RowColumns};
 use super::tally::InputOffset;
 use crate::operator::merge::{Queue, Queued, merge_by_time};
 use crate::steps::outcome::Output;
-use crate::steps::regrouped::time_unless_ahead;
+use crate::steps::repartitioned::time_unless_ahead;
 
 /// Each list has an item for each input.
 #[derive(Default)]

@@ -83,7 +83,7 @@ impl Kind for Join<'_> {
             routing: match shape {
                 // With several tasks, the tombstone for an old foreign key could overtake the row for the new one.
                 Some(JoinShape::ForeignKey { .. }) => Routing::OneTask,
-                _ => Routing::Regrouped,
+                _ => Routing::Repartitioned,
             },
             stream_time,
             has_rounds: true,

@@ -15,7 +15,7 @@ pub(crate) struct OperatorProperties {
     /// Whether the operator reads in rounds, each of which waits for the processors that write its sources.
     pub(crate) has_rounds: bool,
     pub(crate) results: ResultMeaning,
-    /// Whether users can read the entries of its state. Regrouped records then name the versions of their steps'
+    /// Whether users can read the entries of its state. Repartitioned records then name the versions of their steps'
     /// modules.
     pub(crate) has_entries: bool,
     /// Whether a push query gets one row for each key of the history, and then the changes.
@@ -54,9 +54,9 @@ pub(crate) enum TimeUse {
 pub(crate) enum Routing {
     /// A task reads a partition of the source itself, if that has all records of its groups.
     ByGroup,
-    /// Records always pass through a regroup task.
-    Regrouped,
-    /// Through a regroup task, to one task.
+    /// Records always pass through a repartition task.
+    Repartitioned,
+    /// Through a repartition task, to one task.
     OneTask,
 }
 
@@ -69,7 +69,7 @@ pub(crate) enum StreamTime {
     /// Some rows appear only when stream time advances.
     GivesRows,
     /// Like [`GivesRows`](Self::GivesRows), and the records of each task advance the stream time of all tasks, through
-    /// a regroup task.
+    /// a repartition task.
     Shared,
     /// Like [`GivesRows`](Self::GivesRows), and when all stored records are read, stream time is the present, and never
     /// later.

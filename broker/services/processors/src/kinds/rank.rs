@@ -40,7 +40,7 @@ impl Kind for Rank<'_> {
         OperatorProperties {
             input: OperatorInput::Row,
             time_use: TimeUse::None,
-            routing: if subtracts { Routing::Regrouped } else { Routing::ByGroup },
+            routing: if subtracts { Routing::Repartitioned } else { Routing::ByGroup },
             stream_time: StreamTime::Unused,
             has_rounds: false,
             results: ResultMeaning::Ranks,

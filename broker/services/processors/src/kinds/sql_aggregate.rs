@@ -22,7 +22,7 @@ impl Kind for SqlAggregate<'_> {
         let has_windows = self.operator.window.is_some();
         OperatorProperties {
             time_use: if has_windows { TimeUse::Windows } else { TimeUse::None },
-            routing: if self.subtracts() { Routing::Regrouped } else { Routing::ByGroup },
+            routing: if self.subtracts() { Routing::Repartitioned } else { Routing::ByGroup },
             has_rounds: has_windows,
             collects_history: !has_windows,
             ..aggregate_properties(self.operator, OperatorInput::Row)

@@ -97,7 +97,7 @@ impl<'a> Publisher<'a> {
     /// Fences the earlier publishers.
     pub(super) async fn open(processors: &'a Processors, rebuild: &'a Rebuild) -> Result<Self, Halt> {
         let engine = &processors.engine;
-        let session = CommitSession::of_producer(processors.fence(&rebuild.id, TaskId::Regroup).await?);
+        let session = CommitSession::of_producer(processors.fence(&rebuild.id, TaskId::Repartition).await?);
         let saved = engine.positions(&GroupName::of_processor(&rebuild.id)).await?;
         let mut shadows = Vec::new();
         for name in rebuild.shadows() {

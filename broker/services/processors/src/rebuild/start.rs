@@ -423,7 +423,7 @@ fn shadow_layout(
     positions: Vec<SourcePosition>,
 ) -> Result<StateLayout, ProcessorError> {
     let mut layout = new_layout(image, spec, positions)?;
-    // A merge of windows orders values by their offsets, and only those of regrouped records continue after the
+    // A merge of windows orders values by their offsets, and only those of repartitioned records continue after the
     // rebuild.
     let has_windows = spec.operator.as_ref().is_some_and(|operator| operator.window.is_some());
     if has_windows && rebuild.result(&spec.sources[0].topic).is_some() {

@@ -1,5 +1,5 @@
 //! Which tasks a processor has. Without an aggregate: one for each partition of its sources. With one: a fixed number
-//! of window tasks, and a regroup task before them unless each group is in the right partition of the source. A
+//! of window tasks, and a repartition task before them unless each group is in the right partition of the source. A
 //! materialized view has one.
 
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::steps::sink_format::row_encoding;
 use crate::task_error::{Halt, TaskEnd};
 use crate::tasks::forward::ForwardTask;
 use crate::tasks::operator::OperatorTask;
-use crate::tasks::regroup::RegroupTask;
+use crate::tasks::repartition::RepartitionTask;
 use crate::tasks::task::commit_session::CommitSession;
 use crate::tasks::task::source::Source;
 use crate::tasks::task::{Plan, Task};
@@ -68,18 +68,18 @@ impl Runner {
         let layout = &state.layout;
         let fits = has_partitions(&topics[0], layout.task_count)
             && layout.positions.iter().all(|at| at.topic == topics[0].id());
-        let must_regroup = layout.groups.is_none() && (self.must_regroup || state.is_regrouping || !fits);
+        let must_repartition = layout.groups.is_none() && (self.must_repartition || state.is_regrouping || !fits);
         let inputs = (0..layout.task_count).map(|index| (layout.input(), PartitionIndex(index)));
         let all_run = inputs
             .chain(sources.iter().map(key_of))
             .all(|partition| !self.is_missing(processors, definition, partition));
-        if !must_regroup && all_run {
+        if !must_repartition && all_run {
             return Ok(());
         }
         self.stop_tasks().await;
         let stores = self.restore(processors, definition, state, &operator_plan).await?;
-        if must_regroup {
-            return self.regroup(processors, definition, &stores, &operator_plan).await;
+        if must_repartition {
+            return self.repartition(processors, definition, &stores, &operator_plan).await;
         }
         self.start_operator_tasks(processors, definition, &stores, &operator_plan, sources).await
     }
@@ -158,13 +158,13 @@ impl Runner {
             None => sources,
             Some(id) => {
                 let groups = internal_topic(processors, id).await?;
-                let pipeline = Pipeline::regrouped(&operator_plan.spec, &operator_plan.properties)?;
-                let regrouped = self.sources_of(&groups, pipeline, SourceUse::Records);
-                if runs_here(processors, definition, TaskId::Regroup) {
-                    let work = RegroupTask::new(layout.clone(), groups, operator_plan.clone(), &mut sources);
+                let pipeline = Pipeline::repartitioned(&operator_plan.spec, &operator_plan.properties)?;
+                let repartitioned = self.sources_of(&groups, pipeline, SourceUse::Records);
+                if runs_here(processors, definition, TaskId::Repartition) {
+                    let work = RepartitionTask::new(layout.clone(), groups, operator_plan.clone(), &mut sources);
                     self.spawn(Task::new(plan.clone(), sources), |task| task.run(work));
                 }
-                regrouped
+                repartitioned
             }
         };
         let first_batches = (layout.groups.is_none() && inputs.len() > 1).then(|| Arc::new(OnceCell::new()));
@@ -189,10 +189,10 @@ impl Runner {
         state: &StateImage,
         operator_plan: &Arc<OperatorPlan>,
     ) -> Result<Arc<Stores>, Halt> {
-        if self.unfenced.contains(&TaskId::Regroup) {
+        if self.unfenced.contains(&TaskId::Repartition) {
             // Also for a paused processor, so that no reader waits for a transaction from before.
-            CommitSession::open(processors, definition, TaskId::Regroup).await?;
-            self.unfenced.remove(&TaskId::Regroup);
+            CommitSession::open(processors, definition, TaskId::Repartition).await?;
+            self.unfenced.remove(&TaskId::Repartition);
         }
         let log = internal_topic(processors, state.layout.change_log).await?;
         // Only one runner may have the state files open.
@@ -228,9 +228,9 @@ impl Runner {
         Ok(stores)
     }
 
-    /// Changes to regrouped records. One command stops the operator tasks of all nodes. Then the node of the first task
-    /// fences them, and a second command stores their positions, at which the regroup task begins.
-    async fn regroup(
+    /// Changes to repartitioned records. One command stops the operator tasks of all nodes. Then the node of the first
+    /// task fences them, and a second command stores their positions, at which the repartition task begins.
+    async fn repartition(
         &mut self,
         processors: &Arc<Processors>,
         definition: &Definition,
@@ -238,12 +238,12 @@ impl Runner {
         operator_plan: &OperatorPlan,
     ) -> Result<(), Halt> {
         // If the outcome of a command is not known, no task may read the source again.
-        self.must_regroup = true;
+        self.must_repartition = true;
         if definition.state.as_ref().is_some_and(|state| !state.is_regrouping) {
             let command =
                 Command::BeginRegroup { name: self.name.clone(), change_log: stores.shared.layout.change_log };
             processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
-            return Err(Halt::Regroup);
+            return Err(Halt::Repartition);
         }
         if !runs_here(processors, definition, TaskId::Operator(PartitionIndex(0))) {
             return Ok(());
@@ -268,7 +268,7 @@ impl Runner {
             LogLevel::Info,
             "the partitions of the source do not match the groups, or processors write them out of order: records are repartitioned from now on",
         );
-        Err(Halt::Regroup)
+        Err(Halt::Repartition)
     }
 
     fn user(&self, processors: &Processors, image: &ProcessorImage) -> ModuleUser {

@@ -1,7 +1,8 @@
 //! The positions of tasks as committed offsets of the processor's group.
 //!
-//! For an operator task they are only for display: its position is in its change log. A regroup task tags its positions
-//! with the id of the topic that it writes, so that those of an earlier generation or of operator tasks do not count.
+//! For an operator task they are only for display: its position is in its change log. A repartition task tags its
+//! positions with the id of the topic that it writes, so that those of an earlier generation or of operator tasks do
+//! not count.
 //!
 //! The table of a stream-table join has a second position, which is in the metadata of the first.
 //!
@@ -33,8 +34,8 @@ pub(crate) struct Position {
     /// The next record to copy, if this is the table of a stream-table join.
     #[serde(skip)]
     pub(crate) next_copy: Option<Offset>,
-    /// The shared time of a regroup task when the position last moved. Unlike `stream_time`, it counts only the records
-    /// that advance the stream time of operator tasks.
+    /// The shared time of a repartition task when the position last moved. Unlike `stream_time`, it counts only the
+    /// records that advance the stream time of operator tasks.
     #[serde(skip)]
     pub(crate) shared_time: Option<Timestamp>,
 }
@@ -68,7 +69,7 @@ impl Position {
         found.or_else(|| SourcePosition::find(definition.first_positions(), topic, partition).map(Self::from))
     }
 
-    /// Converts the position to a committed offset. `tag` is the topic that a regroup task writes.
+    /// Converts the position to a committed offset. `tag` is the topic that a repartition task writes.
     pub(crate) fn to_commit(
         self,
         engine: &EngineHandle,
@@ -123,7 +124,7 @@ pub(crate) fn committed_counts(
     let ([_, tag, _, counts], epoch) = split_metadata(committed.get(&at)?);
     let reader = definition.reader_of((at.topic, at.partition));
     let groups = definition.repartition_topic();
-    let has_tag = reader != TaskId::Regroup || groups.is_some_and(|groups| groups.to_string() == tag);
+    let has_tag = reader != TaskId::Repartition || groups.is_some_and(|groups| groups.to_string() == tag);
     if !has_tag || epoch != definition.reset_epoch() || !definition.locations.contains_key(&reader) {
         return None;
     }

@@ -206,7 +206,7 @@ impl Processors {
         reported: &[Reported],
     ) -> Vec<Warning> {
         let groups = definition.repartition_topic();
-        // A regrouped record is read twice, so the sources and the internal topic each have their totals.
+        // A repartitioned record is read twice, so the sources and the internal topic each have their totals.
         let mut totals = [Counts::default(), Counts::default()];
         let mut warnings = Vec::new();
         let effect = properties_of(&definition.image.spec)
@@ -333,7 +333,7 @@ impl Processors {
             }));
         }
         self.add_positions(definition, &mut all).await?;
-        // After the positions: what the regroup task has committed is then in the lag of the operator tasks.
+        // After the positions: what the repartition task has committed is then in the lag of the operator tasks.
         let refreshed = refresh_marks(all.iter().map(|(_, partition, _)| partition));
         let refreshed = timeout(ANSWER_WAIT_MAX, refreshed).await;
         refreshed.map_err(|_| ProcessorError::busy("a partition that it reads has no leader that answers"))??;

@@ -23,7 +23,7 @@ use crate::registry::log_lines::TracedPage;
 use crate::registry::processors::Processors;
 use crate::state::commit_note::Note;
 use crate::state::stores::{RESTORING, Store, Stores};
-use crate::steps::regrouped::partition_of;
+use crate::steps::repartitioned::partition_of;
 
 /// How long a query waits for a restore.
 const RESTORE_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -142,12 +142,13 @@ impl WriterWait {
         None
     }
 
-    /// Whether the writer has committed all records of its sources, and then all that it has regrouped.
+    /// Whether the writer has committed all records of its sources, and then all that it has repartitioned.
     fn has_read(&mut self, writer: &Definition, reports: &[Reported]) -> bool {
         let groups = writer.repartition_topic();
-        let (regrouped, sources): (Vec<_>, Vec<_>) = reports.iter().partition(|(topic, ..)| Some(topic.id()) == groups);
+        let (repartitioned, sources): (Vec<_>, Vec<_>) =
+            reports.iter().partition(|(topic, ..)| Some(topic.id()) == groups);
         for (phase, next, reports) in
-            [(Phase::Sources, Phase::Groups, &sources), (Phase::Groups, Phase::Sink, &regrouped)]
+            [(Phase::Sources, Phase::Groups, &sources), (Phase::Groups, Phase::Sink, &repartitioned)]
         {
             if self.phase != phase {
                 continue;

@@ -33,9 +33,9 @@ pub(crate) struct BatchOutcome {
     pub(crate) failed_expressions: Vec<Offset>,
     /// The records that each step passed on.
     pub(crate) passed: Vec<Vec<Offset>>,
-    /// When the regroup task had read everything, if the batch ends with one of its time records.
+    /// When the repartition task had read everything, if the batch ends with one of its time records.
     pub(crate) quiet_at: Option<Timestamp>,
-    /// The release records of the regroup task.
+    /// The release records of the repartition task.
     pub(crate) releases: Vec<(Offset, ReleasedTime)>,
 }
 
@@ -103,12 +103,12 @@ pub(crate) struct Output {
     pub(crate) role: RowRole,
     /// The part of its value that a built-in aggregate reads; empty if it has none.
     pub(crate) number: Range<usize>,
-    /// The header with the origin, if the input is a regrouped record.
+    /// The header with the origin, if the input is a repartitioned record.
     pub(crate) origin: Option<Bytes>,
 }
 
 /// What an output is to the operator; see [`Role`](levada_streams::Role). The numbers are part of the format of
-/// regrouped records.
+/// repartitioned records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowRole {
     Row = 0,
@@ -121,7 +121,7 @@ pub(crate) enum RowRole {
     RightWithoutKey = 7,
     /// The key of its record is the foreign key.
     Referrer = 8,
-    /// Only an operator task gives an output this role, so no regrouped record has it.
+    /// Only an operator task gives an output this role, so no repartitioned record has it.
     Failed,
 }
 

@@ -15,7 +15,7 @@ use levada_model::{Counting, JsonTest, TimeReading, TimeUnit, Timestamp, TopicNa
 use levada_streams::group_key;
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
-use super::regrouped;
+use super::repartitioned;
 use crate::kinds::properties::{OperatorInput, OperatorProperties, TimeUse};
 use crate::kinds::properties_of;
 pub(crate) use flaws::describe_field;
@@ -63,7 +63,7 @@ enum End {
     /// The records get a group key, from these pointers or from their own key.
     Group(Option<KeyFields>),
     /// The records come from the internal topic, with their group key.
-    Regrouped,
+    Repartitioned,
 }
 
 impl Scan {
@@ -120,9 +120,12 @@ impl Scan {
         Ok(self)
     }
 
-    /// The scan of regrouped records, which have their group key.
-    pub(super) fn of_regrouped(spec: &OperatorSpec, properties: &OperatorProperties) -> Result<Self, JsonPointerError> {
-        Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, properties, None)? })
+    /// The scan of repartitioned records, which have their group key.
+    pub(super) fn of_repartitioned(
+        spec: &OperatorSpec,
+        properties: &OperatorProperties,
+    ) -> Result<Self, JsonPointerError> {
+        Ok(Self { end: End::Repartitioned, ..Self::first().end_with_group(spec, properties, None)? })
     }
 
     /// Whether the scan gets the stored records.
@@ -144,10 +147,10 @@ impl Scan {
         judged.inputs.reserve(if self.is_first { batch.record_count() } else { 0 });
         for record in batch.records() {
             let record = record?;
-            if let End::Regrouped = self.end {
+            if let End::Repartitioned = self.end {
                 judged.quiet_at = None;
                 if record.key.is_none() {
-                    match regrouped::released_time(&record) {
+                    match repartitioned::released_time(&record) {
                         Some(released) => judged.releases.push((record.offset, released)),
                         None => judged.quiet_at = Some(record.timestamp),
                     }
@@ -254,10 +257,10 @@ impl Scan {
                 };
                 Some(shared(group, &output))
             }
-            End::Regrouped => regrouped::unwrap(&mut output, record.topic),
+            End::Repartitioned => repartitioned::unwrap(&mut output, record.topic),
         };
-        // The regroup task has checked the time.
-        let has_valid_time = matches!(self.end, End::Regrouped) || self.time_use.accept(&mut output.timestamp);
+        // The repartition task has checked the time.
+        let has_valid_time = matches!(self.end, End::Repartitioned) || self.time_use.accept(&mut output.timestamp);
         match group.filter(|group| str::from_utf8(group).is_ok()) {
             Some(group) if has_valid_time => return Some(Output { group, ..output }),
             Some(_) => flaws::skip_range(record, output.timestamp, judged),

@@ -1,4 +1,4 @@
-//! The task that gives one partition to an operator of any kind: a partition of the source, or of the regrouped
+//! The task that gives one partition to an operator of any kind: a partition of the source, or of the repartitioned
 //! records.
 //! Not here: what the operator does (`levada_streams`), one call of it (`fold`), its commits (`change_log`), its start
 //! (`restore`, `migration`), its rows (`output`), what fails (`failures`), and how its stream time advances without
@@ -41,7 +41,7 @@ use crate::registry::runner_notices::{Notice, NotifyRunner};
 use crate::state::checkpoints::{Load, Rest};
 use crate::state::commit_note::UsedModule;
 use crate::state::stores::{StateGuard, Store};
-use crate::steps::regrouped::partition_of;
+use crate::steps::repartitioned::partition_of;
 use crate::steps::rules::RulesError;
 use crate::steps::slices::SliceSize;
 use crate::task_error::Halt;
@@ -68,16 +68,16 @@ pub(crate) struct OperatorTask {
     modules: Vec<UsedModule>,
     /// The batch whose first records are done.
     batch: Option<Batch>,
-    /// The time of the last regrouped record, if that was a time record.
+    /// The time of the last repartitioned record, if that was a time record.
     quiet_at: Option<Timestamp>,
-    /// The wall clock, if this task reads the source directly. Otherwise the regroup task has it.
+    /// The wall clock, if this task reads the source directly. Otherwise the repartition task has it.
     wall_clock: Option<WallClock>,
     failed_windows: FailedWindows,
     /// The failed attempts for the next rows, the next timer, or the next waiting record.
     attempts: u32,
     /// The row limit of the operator's next call. It halves when the later steps make too much output of the rows.
     rows_max: usize,
-    /// Watches for a mixed source. Only a regroup task can hold stream time for one.
+    /// Watches for a mixed source. Only a repartition task can hold stream time for one.
     mixing: MixingWatch,
     /// The check for an aggregate that depends on order. It applies while the watch finds a mixed stream.
     order_check: Option<(OrderCheck, MixingWatch)>,
@@ -322,7 +322,7 @@ impl OperatorTask {
                 || (self.operator_plan.shares_time() && layout.task_count > 1)
                 || self.mixing.is_mixed(&processors.engine.image(), &task.plan.definition))
         {
-            return Err(Halt::Regroup);
+            return Err(Halt::Repartition);
         }
         if !batch.input.batch.sections.is_empty() {
             self.quiet_at = batch.judged.quiet_at;
@@ -339,8 +339,8 @@ impl OperatorTask {
         Ok(next)
     }
 
-    /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the
-    /// newest windows can be explained.
+    /// Deletes repartitioned records before the position, which is committed. About one segment of them stays, so that
+    /// the newest windows can be explained.
     async fn delete_read_records(&self, Source { partition, position, .. }: &Source, processors: &Processors) {
         let start = partition.log_start();
         let segments = partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES;

@@ -1,5 +1,5 @@
 //! What all tasks of processors do: run iterations and commit, until they are stopped or cannot continue. Not here:
-//! what an iteration does (`forward`, `regroup`, `operator`).
+//! what an iteration does (`forward`, `repartition`, `operator`).
 //!
 //! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports
 //! the reason. While it waits, it keeps no engine alive.
@@ -92,7 +92,7 @@ pub(crate) enum Iteration {
 /// What all kinds of tasks have.
 pub(crate) struct Task {
     pub(crate) plan: Arc<Plan>,
-    /// The sources, with copies last. Only a regroup task has more than one.
+    /// The sources, with copies last. Only a repartition task has more than one.
     pub(crate) sources: Vec<Source>,
     pub(crate) session: CommitSession,
     pace: CommitPace,
@@ -124,7 +124,7 @@ impl Task {
             work.close(&mut self).await;
             match result {
                 Ok(()) | Err(Halt::Shutdown | Halt::Finished) => break TaskEnd::Stopped,
-                Err(Halt::Regroup) => break TaskEnd::Regroup,
+                Err(Halt::Repartition) => break TaskEnd::Repartition,
                 Err(_) if self.plan.is_outdated() => break TaskEnd::Stopped,
                 Err(Halt::Failed(failure)) => break TaskEnd::Failed(failure),
                 Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
@@ -275,7 +275,7 @@ impl Task {
                     match iteration {
                         Iteration::Nothing(wait_max) => {
                             self.wait(wait_max).await;
-                            if self.pace.may_commit_now() || self.reads_regrouped() {
+                            if self.pace.may_commit_now() || self.reads_repartitioned() {
                                 self.expect_commit();
                             }
                         }
@@ -337,7 +337,7 @@ impl Task {
                 self.pace.decide(workload) || matches!(iteration, Iteration::Commit)
             }
             // Before a long wait, so that readers get what is done.
-            Ok(Iteration::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
+            Ok(Iteration::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Repartition) => {
                 self.is_whole()
             }
             Err(Halt::Restart(_) | Halt::Shutdown) => false,
@@ -355,8 +355,8 @@ impl Task {
         let has_findings = self.sources.iter().any(|source| {
             (source.owes_findings || !source.counts.findings.is_empty()) && source.has_changed(&processors.engine)
         });
-        if has_moved && self.reads_regrouped() {
-            // The records have waited for the commit of the regroup task, which sets the pace.
+        if has_moved && self.reads_repartitioned() {
+            // The records have waited for the commit of the repartition task, which sets the pace.
             self.pace.grant_credit();
             self.pace.note_change();
         } else if self.session.has_work() || has_findings || (has_moved && self.plan.has_stream_time) {
@@ -366,7 +366,7 @@ impl Task {
         }
     }
 
-    fn reads_regrouped(&self) -> bool {
+    fn reads_repartitioned(&self) -> bool {
         self.plan.definition.repartition_topic() == Some(self.sources[0].topic.id())
     }
 

@@ -92,7 +92,7 @@ impl ViewTask {
                 backoff.reset();
             }
             let reason = match halt {
-                Halt::Shutdown | Halt::Finished | Halt::Regroup => break TaskEnd::Stopped,
+                Halt::Shutdown | Halt::Finished | Halt::Repartition => break TaskEnd::Stopped,
                 _ if self.plan.is_outdated() || self.processors.engine.is_closing() => break TaskEnd::Stopped,
                 Halt::Failed(failure) => break TaskEnd::Failed(failure),
                 Halt::Restart(reason) | Halt::Backoff(reason) => reason,

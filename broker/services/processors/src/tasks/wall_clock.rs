@@ -1,5 +1,5 @@
 //! When the stream time of a processor with the wall clock may jump to the present. The task that reads the sources
-//! decides it: an operator task, or the regroup task.
+//! decides it: an operator task, or the repartition task.
 //!
 //! A *check* notes the present, waits for the writers of the sources, and notes the ends of the sources. When the task
 //! has reached these ends, no record from before that time is unread, in an open transaction, or still on its way

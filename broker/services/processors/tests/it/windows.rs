@@ -12,7 +12,7 @@ mod large_state;
 mod load;
 mod operation;
 mod own_sources;
-mod regrouping;
+mod repartitioning;
 mod resets;
 mod schemas;
 mod standbys;
@@ -237,7 +237,7 @@ fn windowed(shape: WindowShape, grace_ms: u64, emit: EmitSpec) -> OperatorSpec {
     }
 }
 
-/// Groups by the key in the value, so that several partitions are regrouped.
+/// Groups by the key in the value, so that several partitions are repartitioned.
 fn by_pointer(operator: OperatorSpec) -> OperatorSpec {
     OperatorSpec { group_by: Some(KeyPointers::One("/k".to_owned())), ..operator }
 }

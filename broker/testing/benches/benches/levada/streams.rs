@@ -32,7 +32,7 @@ pub(crate) fn run() {
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),
         ("hopping", cases::hopping),
-        ("regroup", cases::regroup),
+        ("repartition", cases::repartition),
         ("commit", cases::commit),
         ("single", cases::single),
         ("trickle", trickle::measure),

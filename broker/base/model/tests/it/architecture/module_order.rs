@@ -201,7 +201,7 @@ const ORDERS: &[Order] = &[
             "stored_records",
             "rules",
             "keys",
-            "regrouped",
+            "repartitioned",
             "scan",
             "inputs",
             "pipeline",
@@ -244,7 +244,16 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/tasks",
         parent: &["tasks"],
-        modules: &["mixed_sources", "first_positions", "task", "wall_clock", "regroup", "operator", "forward", "view"],
+        modules: &[
+            "mixed_sources",
+            "first_positions",
+            "task",
+            "wall_clock",
+            "repartition",
+            "operator",
+            "forward",
+            "view",
+        ],
     },
     Order {
         folder: "broker/services/processors/src/changes",

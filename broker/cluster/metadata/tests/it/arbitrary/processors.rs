@@ -108,7 +108,7 @@ impl Draw<'_> {
     }
 
     /// Usually a layout that keeps the tasks and the change log of this processor.
-    pub(super) fn regrouped_layout(&mut self, processor: &ProcessorName) -> StateLayout {
+    pub(super) fn repartitioned_layout(&mut self, processor: &ProcessorName) -> StateLayout {
         let new = self.layout();
         let Some(state) = self.image.states.get(processor) else { return new };
         StateLayout {

@@ -12,13 +12,13 @@ use super::{HOUR_MS, dropped_late, feed_records};
 use crate::module_proofs::broker::Broker;
 use crate::program::{FEED, PATIENCE, Server, seed};
 
-/// Sinks have as many partitions as the regrouped processor has tasks, so that one task writes each partition.
+/// Sinks have as many partitions as the repartitioned processor has tasks, so that one task writes each partition.
 const PARTITIONS: u32 = 2;
 
 fn documents() -> [(&'static str, Value); 5] {
     let grace_ms = 6 * HOUR_MS;
-    // No report of the feed is a week late. While regrouped records are held, the moment of a release decides which are
-    // late.
+    // No report of the feed is a week late. While repartitioned records are held, the moment of a release decides which
+    // are late.
     let tumbling = json!({ "tumbling": { "size_ms": HOUR_MS, "grace_ms": 7 * 24 * HOUR_MS } });
     let hopping = json!({ "hopping": { "size_ms": 3 * HOUR_MS, "advance_ms": HOUR_MS, "grace_ms": grace_ms } });
     let session = json!({ "session": { "gap_ms": HOUR_MS, "grace_ms": grace_ms } });
@@ -27,7 +27,7 @@ fn documents() -> [(&'static str, Value); 5] {
         ("hopping", json!({ "window": hopping, "emit": "final" })),
         ("session", json!({ "window": session, "aggregate": { "module": "record-count" } })),
         ("sliding", json!({ "window": { "sliding": { "difference_ms": HOUR_MS / 4, "grace_ms": grace_ms } } })),
-        ("regrouped", json!({ "window": tumbling, "sources": [{ "topic": "wide" }] })),
+        ("repartitioned", json!({ "window": tumbling, "sources": [{ "topic": "wide" }] })),
     ]
 }
 

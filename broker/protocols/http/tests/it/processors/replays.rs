@@ -141,7 +141,7 @@ async fn the_response_of_a_dry_run_stays_within_the_limit_although_json_is_longe
 }
 
 #[tokio::test]
-async fn an_explanation_names_the_versions_of_the_steps_before_a_regrouping() {
+async fn an_explanation_names_the_versions_of_the_steps_before_a_repartitioning() {
     let harness = start().await;
     harness.topic("more").await;
     let old = modules::put(&harness, "m", module(&["transform"], json!({}))).await.expect(201).json();

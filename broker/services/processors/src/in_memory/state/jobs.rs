@@ -18,7 +18,7 @@ use crate::kinds::properties::{OperatorInput, Routing};
 use crate::operator::reordering::overtaken;
 use crate::steps::counts::Counts;
 use crate::steps::outcome::{BatchOutcome, Output};
-use crate::steps::regrouped::partition_of;
+use crate::steps::repartitioned::partition_of;
 use crate::steps::slices::SLICE;
 
 impl State {

@@ -82,8 +82,8 @@ impl Pipeline {
     ///
     /// # Errors
     /// When a pointer is invalid.
-    pub(crate) fn regrouped(spec: &OperatorSpec, properties: &OperatorProperties) -> Result<Self, InvalidDocument> {
-        let stages = vec![Stage::Scan(Scan::of_regrouped(spec, properties)?)];
+    pub(crate) fn repartitioned(spec: &OperatorSpec, properties: &OperatorProperties) -> Result<Self, InvalidDocument> {
+        let stages = vec![Stage::Scan(Scan::of_repartitioned(spec, properties)?)];
         Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
     }
 

@@ -1,5 +1,5 @@
 //! How the stream time of an operator task advances without records: by a release, after `idle_ms`, or with the wall
-//! clock. Behind a regroup task, the last two follow its time records.
+//! clock. Behind a repartition task, the last two follow its time records.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::OperatorTask;
 use crate::operator::idle_wait;
 use crate::registry::processors::Processors;
 use crate::state::stores::OperatorState;
-use crate::steps::regrouped::is_time_record;
+use crate::steps::repartitioned::is_time_record;
 use crate::task_error::Halt;
 use crate::tasks::task::source::{Batch, Source};
 use crate::tasks::task::{Iteration, Task};
@@ -22,7 +22,7 @@ const TIMER_WAIT_MS_MIN: i64 = 10;
 const TIMER_WAIT_MS_MAX: i64 = 1_000;
 
 impl OperatorTask {
-    /// Applies a release of the regroup task.
+    /// Applies a release of the repartition task.
     pub(super) async fn follow_release(&self, released: ReleasedTime, now: Timestamp) {
         let operator = &mut self.state().await.operator;
         operator.release_time(released.limit);
@@ -71,8 +71,8 @@ impl OperatorTask {
     /// Lets stream time follow the clock after a silence of `idle_ms`.
     fn follow_idle_time(&self, state: &mut OperatorState, source: &Source, now: Timestamp) -> Iteration {
         let Some(idle_at) = self.operator_plan.idle_at(&state.operator) else { return Iteration::Nothing(None) };
-        let is_regrouped = self.store.shared.layout.groups.is_some();
-        let silent_until = if is_regrouped { self.quiet_at } else { source.is_at_end().then_some(now) };
+        let is_repartitioned = self.store.shared.layout.groups.is_some();
+        let silent_until = if is_repartitioned { self.quiet_at } else { source.is_at_end().then_some(now) };
         if let Some(until) = silent_until.filter(|until| *until >= idle_at) {
             state.operator.advance_idle(until);
             if state.operator.has_backlog() {
@@ -80,7 +80,7 @@ impl OperatorTask {
             }
             report_stream_time(state, source);
         }
-        Iteration::Nothing((!is_regrouped).then_some(idle_wait(&state.operator, idle_at, now)))
+        Iteration::Nothing((!is_repartitioned).then_some(idle_wait(&state.operator, idle_at, now)))
     }
 }
 

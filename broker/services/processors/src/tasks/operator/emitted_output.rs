@@ -14,7 +14,7 @@ use crate::operator::emitted::{complete_record, output_topic, stored_for_sink};
 use crate::registry::processors::Processors;
 use crate::steps::findings::excerpt;
 use crate::steps::outcome::Output;
-use crate::steps::regrouped::partition_of;
+use crate::steps::repartitioned::partition_of;
 use crate::task_error::Halt;
 use crate::tasks::task::Task;
 use crate::tasks::task::commit_session::latest_time;

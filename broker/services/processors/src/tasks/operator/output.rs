@@ -22,7 +22,7 @@ use crate::registry::processors::Processors;
 use crate::steps::counts::Counts;
 use crate::steps::findings::excerpt;
 use crate::steps::outcome::{Output, Rejection};
-use crate::steps::regrouped::partition_of;
+use crate::steps::repartitioned::partition_of;
 use crate::task_error::Halt;
 use crate::tasks::task::commit_session::{Stored, latest_time, portion_len};
 use crate::tasks::task::{Plan, Task};

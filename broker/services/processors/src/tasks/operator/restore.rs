@@ -189,8 +189,8 @@ impl Store {
         Ok(engine.read(&self.shared.change_log, &self.log(), from, count, limits::READ_BYTES_DEFAULT).await?)
     }
 
-    /// Whether a commit has records that the regroup task reads again. A task that still read the source must not count
-    /// them.
+    /// Whether a commit has records that the repartition task reads again. A task that still read the source must not
+    /// count them.
     fn is_beyond_input(&self, note: &Note) -> Result<bool, Halt> {
         let layout = &self.shared.layout;
         if note.input_version > layout.input_version() {

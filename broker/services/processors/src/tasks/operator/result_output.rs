@@ -12,7 +12,7 @@ use super::output::{describe_row, store_all};
 use crate::document::has_sink_time;
 use crate::registry::processors::Processors;
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
-use crate::steps::regrouped::partition_of;
+use crate::steps::repartitioned::partition_of;
 use crate::task_error::Halt;
 use crate::tasks::task::Task;
 use crate::tasks::task::commit_session::latest_time;
@@ -65,7 +65,7 @@ impl ResultOutput {
         Ok(())
     }
 
-    /// The place in its source of the regrouped record that caused a pair.
+    /// The place in its source of the repartitioned record that caused a pair.
     fn cause_of(&self, index: Offset, outcome: &Outcome) -> Option<RecordLocation> {
         let index = usize::try_from(index.0).ok().filter(|index| *index < outcome.pairs.len())?;
         Some(self.inputs[self.first_input + outcome.pairs.get(index).record?].origin()?.0)

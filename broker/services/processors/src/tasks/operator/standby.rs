@@ -58,7 +58,7 @@ impl Standby {
             let Err(halt) = self.follow().await;
             let (reason, is_damaged) = match halt {
                 _ if change_log.is_deleted() => return,
-                Halt::Shutdown | Halt::Finished | Halt::Regroup => return,
+                Halt::Shutdown | Halt::Finished | Halt::Repartition => return,
                 Halt::Failed(failure) => (failure.reason, true),
                 Halt::Restart(reason) | Halt::Backoff(reason) => (reason, false),
             };

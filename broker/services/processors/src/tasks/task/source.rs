@@ -186,7 +186,7 @@ impl Source {
         let done = self.position.next..next;
         let inputs = within(&judged.inputs, &done, |input| input.offset);
         self.counts.add_batch(judged, (self.topic.name(), self.partition.index()), &done);
-        // A regrouped record has its group as its key.
+        // A repartitioned record has its group as its key.
         if !self.topic.name().is_internal() {
             self.counts.note_keys(judged, &input.batch, &done);
         }

@@ -202,7 +202,7 @@ fn a_pause_or_a_deletion_ends_the_open_transaction_of_a_node_that_has_just_died(
 }
 
 #[test]
-fn records_of_another_partitioner_are_regrouped_before_any_node_advances_its_stream_time() {
+fn records_of_another_partitioner_are_repartitioned_before_any_node_advances_its_stream_time() {
     simulate(7, async {
         let cluster = start(3, 3).await;
         let engine = cluster.node(1);

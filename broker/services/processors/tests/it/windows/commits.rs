@@ -14,7 +14,7 @@ use super::*;
 const ROUND: Duration = Duration::from_millis(20);
 
 #[test]
-fn a_single_record_passes_a_regrouped_count_in_three_rounds_of_syncs_for_each_task() {
+fn a_single_record_passes_a_repartitioned_count_in_three_rounds_of_syncs_for_each_task() {
     // Without reservations, a task first adds its partitions, and then its group.
     for (level, wanted) in [(Feature::ReservedParticipants.level(), 6), (Feature::ReservedParticipants.level() - 1, 10)]
     {

@@ -47,7 +47,7 @@ async fn a_processor_that_stops_at_a_record_or_a_window_answers_queries_and_cont
 }
 
 #[tokio::test]
-async fn a_step_that_stops_the_regroup_task_loses_no_record_of_another_partition() {
+async fn a_step_that_stops_the_repartition_task_loses_no_record_of_another_partition() {
     let broker = Broker::new(2).await;
     modules::put(&broker, "f", module(&["transform"], json!({}))).await;
     produce(&broker, "in", in_partition(0, records("a@1 reject@3 a@5"))).await;

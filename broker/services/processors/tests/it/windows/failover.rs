@@ -20,12 +20,12 @@ fn window_tasks_write_each_row_once() {
 }
 
 #[test]
-fn regrouped_records_count_once_and_none_becomes_late() {
+fn repartitioned_records_count_once_and_none_becomes_late() {
     compare(301, &aggregating(by_pointer(count())), false);
 }
 
 #[test]
-fn the_change_to_regrouped_records_counts_each_record_once() {
+fn the_change_to_repartitioned_records_counts_each_record_once() {
     compare(400, &aggregating(windowed(TUMBLING, 1_000, EmitSpec::Changes)), true);
 }
 

@@ -1,4 +1,5 @@
-//! A running processor that regroups holds stream time back, so that sorted input is never late. All in simulated time.
+//! A running processor that repartitions holds stream time back, so that sorted input is never late. All in simulated
+//! time.
 
 use levada_engine::{Idempotence, ProduceRequest};
 use levada_harness::processors::parsed;
@@ -155,7 +156,7 @@ fn an_open_transaction_holds_time_until_it_ends() {
 }
 
 #[test]
-fn time_that_is_held_when_the_regroup_task_dies_is_released_by_the_next_one() {
+fn time_that_is_held_when_the_repartition_task_dies_is_released_by_the_next_one() {
     simulate(6, async {
         let cluster = running(3, 3, final_count()).await;
         let worker = cluster.leader("in", 0).await;

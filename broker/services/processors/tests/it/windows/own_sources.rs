@@ -42,13 +42,15 @@ async fn each_source_of_an_aggregate_has_its_own_key_and_time_or_those_of_the_do
 }
 
 #[tokio::test]
-async fn the_key_of_the_source_decides_whether_records_are_regrouped() {
+async fn the_key_of_the_source_decides_whether_records_are_repartitioned() {
     let pointer = json!({"json": "/k"});
-    for (of_source, of_document, is_regrouped) in [(&pointer, &json!("key"), true), (&json!("key"), &pointer, false)] {
+    for (of_source, of_document, is_repartitioned) in
+        [(&pointer, &json!("key"), true), (&json!("key"), &pointer, false)]
+    {
         let broker = Broker::new(2).await;
         let sources = json!([{"topic": "in", "group_by": of_source}]);
         put(&broker, counting(json!({"sources": sources, "group_by": of_document}))).await;
-        assert_eq!(broker.has_topic(GROUPS), is_regrouped);
+        assert_eq!(broker.has_topic(GROUPS), is_repartitioned);
     }
 }
 

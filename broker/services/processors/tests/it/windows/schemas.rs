@@ -255,7 +255,7 @@ async fn a_join_of_tables_matches_the_decoded_keys_and_fields_of_two_formats() {
 }
 
 #[test]
-fn a_stateful_module_reads_json_and_passes_stored_bytes_also_after_a_regrouping() {
+fn a_stateful_module_reads_json_and_passes_stored_bytes_also_after_a_repartitioning() {
     simulate(1, async {
         for (form, partitions) in [(OrderForm::Avro, 1), (OrderForm::Protobuf, 2), (OrderForm::Header, 2)] {
             let (broker, orders) = Broker::with_orders(partitions, form).await;

@@ -142,7 +142,7 @@ fn a_standby_has_nothing_of_the_open_transaction_of_a_task_that_dies() {
 }
 
 #[test]
-fn a_standby_follows_a_migration_a_new_document_a_pause_and_the_change_to_regrouped_records() {
+fn a_standby_follows_a_migration_a_new_document_a_pause_and_the_change_to_repartitioned_records() {
     simulate(4, async {
         let (cluster, _, engine) = with_standbys(SMALL_MEMORY_BYTES, by_module("m", count())).await;
         // The migration adds 100 to each count.

@@ -223,7 +223,7 @@ fn each_event_gets_another_seed_also_for_the_records_of_one_key_in_one_batch() {
 }
 
 #[test]
-fn equal_items_have_their_own_seeds_which_regrouping_and_sorting_keep() {
+fn equal_items_have_their_own_seeds_which_repartitioning_and_sorting_keep() {
     simulate(1, async {
         let mut expected = None;
         for (shared_time, sorted) in [(false, false), (true, false), (false, true), (true, true)] {

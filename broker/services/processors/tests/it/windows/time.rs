@@ -124,7 +124,7 @@ async fn idle_time_closes_a_window_and_records_advance_the_time_again() {
 }
 
 #[tokio::test]
-async fn downtime_is_idle_time_also_behind_the_regroup_task() {
+async fn downtime_is_idle_time_also_behind_the_repartition_task() {
     for partitions in [1, 2] {
         let mut broker = Broker::new(partitions).await;
         put(&broker, aggregating(by_pointer(idle(2)))).await;

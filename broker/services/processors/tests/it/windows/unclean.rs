@@ -80,7 +80,7 @@ fn the_position_of_a_reset_goes_back_too() {
 }
 
 #[test]
-fn the_change_to_regrouped_records_keeps_the_commits_from_before_the_loss() {
+fn the_change_to_repartitioned_records_keeps_the_commits_from_before_the_loss() {
     simulate(3, async {
         let (cluster, engine) = start_unreplicated().await;
         put(&engine, aggregating(count())).await;

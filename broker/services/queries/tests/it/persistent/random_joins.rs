@@ -246,7 +246,7 @@ fn foreign_key_joins_equal_nested_loops() {
 }
 
 #[test]
-fn a_join_continues_exactly_once_after_the_node_of_its_regroup_task_is_lost() {
+fn a_join_continues_exactly_once_after_the_node_of_its_repartition_task_is_lost() {
     for (seed, (shape, kind)) in
         seeds(quick_or_full(1, 2)).zip([(Shape::StreamTable, "LEFT"), (Shape::Streams, "FULL")].into_iter().cycle())
     {

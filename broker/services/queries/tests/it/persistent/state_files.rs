@@ -298,7 +298,7 @@ impl Seen {
     }
 }
 
-/// The task that has the state of a query. It comes after those that only regroup.
+/// The task that has the state of a query. It comes after those that only repartition.
 async fn task(node: &Node, query: &str) -> ProcessorTask {
     at_rest(node, query).await;
     info(node, query).await.tasks.pop().expect("it has a task")

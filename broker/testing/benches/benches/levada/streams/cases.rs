@@ -96,7 +96,7 @@ pub(crate) fn hopping(setting: &Setting<'_>) {
 }
 
 /// A count whose records change their partition, and the number of cores that it uses.
-pub(crate) fn regroup(setting: &Setting<'_>) {
+pub(crate) fn repartition(setting: &Setting<'_>) {
     let count = Workload::count("tumbling count, repartitioned from 4 partitions", TUMBLING);
     let [Rates { cpu, wall }] = Loaded::keyed(setting.dir, setting, 4).measure([count]);
     let ours = format!("{wall:.0}/s of wall time ({})", wall.spread(0));
@@ -108,7 +108,7 @@ pub(crate) fn regroup(setting: &Setting<'_>) {
     );
 }
 
-/// One record at a time through an idle count that regroups: from its request until its row can be read.
+/// One record at a time through an idle count that repartitions: from its request until its row can be read.
 #[expect(clippy::disallowed_methods, reason = "the processor must be idle before each record")]
 pub(crate) fn single(setting: &Setting<'_>) {
     /// Longer than stream time is held, and than the commits of its release take.

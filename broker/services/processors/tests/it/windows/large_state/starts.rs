@@ -117,7 +117,7 @@ async fn a_sweep_keeps_the_file_usable_and_a_file_from_before_it_is_rebuilt() {
 }
 
 #[tokio::test]
-async fn a_file_outlives_a_pause_and_the_change_to_regrouped_records_but_not_a_reset() {
+async fn a_file_outlives_a_pause_and_the_change_to_repartitioned_records_but_not_a_reset() {
     let broker = with_large_state(1, None).await;
     broker.resize_source(2).await;
     add_to_all_windows(&broker).await;

@@ -126,7 +126,7 @@ async fn a_dry_run_encodes_for_a_sink_that_requires_a_schema_and_lists_what_the_
 }
 
 #[test]
-fn the_records_of_a_stateful_module_follow_the_format_also_after_a_regrouping() {
+fn the_records_of_a_stateful_module_follow_the_format_also_after_a_repartitioning() {
     simulate(1, async {
         for (format, partitions) in [(None, 1), (None, 2), (Some("json"), 1), (Some("json"), 2)] {
             let (broker, orders) = Broker::with_orders(partitions, OrderForm::Avro).await;

@@ -12,14 +12,14 @@ const MINUTE_MS: i64 = 60_000;
 #[derive(Clone, Copy, Debug)]
 enum Route {
     Direct,
-    Regrouped,
+    Repartitioned,
     /// Through the processor `q`, which has one task.
     Copied,
     /// Like `Copied`, but with several tasks, so that the sink of `q` is mixed.
     Mixed,
 }
 
-const ROUTES: [Route; 4] = [Route::Direct, Route::Regrouped, Route::Copied, Route::Mixed];
+const ROUTES: [Route; 4] = [Route::Direct, Route::Repartitioned, Route::Copied, Route::Mixed];
 
 fn routes_of_slow_tests() -> &'static [Route] {
     quick_or_full(&[Route::Direct, Route::Mixed][..], &ROUTES[..])
@@ -31,17 +31,17 @@ fn alerting() -> StatefulSpec {
 }
 
 async fn running_on(route: Route, stateful: StatefulSpec) -> Broker {
-    let broker = start(if matches!(route, Route::Regrouped | Route::Mixed) { 3 } else { 1 }).await;
+    let broker = start(if matches!(route, Route::Repartitioned | Route::Mixed) { 3 } else { 1 }).await;
     let spec = match route {
         Route::Direct => running(stateful),
-        Route::Regrouped => aggregating(by_pointer(with_state(stateful))),
+        Route::Repartitioned => aggregating(by_pointer(with_state(stateful))),
         Route::Copied | Route::Mixed => {
             copy(&broker, "q", "in", "copy", 1).await;
             ProcessorSpec { sources: vec![from("copy", StartPosition::Earliest)], ..running(stateful) }
         }
     };
     put(&broker, spec).await;
-    assert_eq!(broker.has_topic(GROUPS), matches!(route, Route::Regrouped | Route::Mixed));
+    assert_eq!(broker.has_topic(GROUPS), matches!(route, Route::Repartitioned | Route::Mixed));
     broker
 }
 
@@ -136,7 +136,7 @@ fn large_record() -> Record {
 
 #[test]
 fn the_wall_clock_waits_for_an_open_transaction() {
-    for route in [Route::Direct, Route::Regrouped] {
+    for route in [Route::Direct, Route::Repartitioned] {
         simulate(1, async move {
             let broker = running_on(route, alerting()).await;
             feed(&broker, vec![heartbeat(0)]).await;
@@ -175,7 +175,7 @@ fn a_steady_load_of_old_records_does_not_stop_the_wall_clock() {
 
 #[test]
 fn an_expired_key_leaves_the_state_without_a_further_record() {
-    for route in [Route::Direct, Route::Regrouped] {
+    for route in [Route::Direct, Route::Repartitioned] {
         simulate(1, async move {
             let stateful = StatefulSpec { clock: Clock::Wall, ttl_ms: Some(1_000), ..counting(None) };
             let mut broker = running_on(route, stateful).await;

@@ -179,12 +179,12 @@ fn records_within_the_grace_give_the_same_results_live_with_failovers_and_in_a_l
 
 #[test]
 fn with_shared_time_a_task_without_records_fires_its_timers_also_after_a_change_or_a_crash() {
-    for is_regrouped in [false, true] {
+    for is_repartitioned in [false, true] {
         simulate(1, async move {
             let mut broker = start(2).await;
             let [quiet, busy] = [0, 1].map(|partition| key_of_partition(partition, 2));
             let specs = [counting(Some(10)), shared(counting(Some(10)))].map(with_state);
-            let [own, shared] = specs.map(|spec| aggregating(if is_regrouped { by_pointer(spec) } else { spec }));
+            let [own, shared] = specs.map(|spec| aggregating(if is_repartitioned { by_pointer(spec) } else { spec }));
             put(&broker, own).await;
             feed(&broker, vec![event(&quiet, 1), event(&busy, 20)]).await;
             assert_eq!(silent_keys(&broker).await, 0, "each task has its own time");
@@ -192,16 +192,16 @@ fn with_shared_time_a_task_without_records_fires_its_timers_also_after_a_change_
             put(&broker, shared).await;
             feed(&broker, vec![event(&busy, 21)]).await;
             pass(SETTLE_TIME).await;
-            assert_eq!(silent_keys(&broker).await, 1, "regrouped: {is_regrouped}");
+            assert_eq!(silent_keys(&broker).await, 1, "repartitioned: {is_repartitioned}");
 
             feed(&broker, vec![event(&quiet, 22), event(&busy, 25)]).await;
-            // The regroup task commits this record, and has not released its time at the crash.
+            // The repartition task commits this record, and has not released its time at the crash.
             offsets(&produce(&broker, "in", vec![event(&busy, 32)]).await);
             pass(Duration::from_millis(500)).await;
             assert_eq!(silent_keys(&broker).await, 1);
             broker.cut_power();
             pass(SETTLE_TIME).await;
-            assert_eq!(silent_keys(&broker).await, 2, "regrouped: {is_regrouped}");
+            assert_eq!(silent_keys(&broker).await, 2, "repartitioned: {is_repartitioned}");
         });
     }
 }

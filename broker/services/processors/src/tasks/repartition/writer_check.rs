@@ -1,5 +1,5 @@
-//! The I/O of a regroup task's checks of mixed sources: it asks the writers, and surveys a long history. Not here: what
-//! a check allows ([`TaskClock`](levada_streams::TaskClock)), and which sources are mixed (`mixed_sources`).
+//! The I/O of a repartition task's checks of mixed sources: it asks the writers, and surveys a long history. Not here:
+//! what a check allows ([`TaskClock`](levada_streams::TaskClock)), and which sources are mixed (`mixed_sources`).
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, Timestamp, Wa
 use levada_streams::PendingRows;
 use tokio::time::Instant;
 
-use super::RegroupTask;
+use super::RepartitionTask;
 use crate::operator::QUIET_WRITER;
 use crate::registry::processors::Processors;
 use crate::status::writers::{WriterLag, WriterWait};
@@ -36,7 +36,7 @@ impl WriterCheck {
     }
 }
 
-impl RegroupTask {
+impl RepartitionTask {
     /// Finds out whether a source is mixed. A mixed source has no history: all its records are held.
     pub(super) fn watch_mixing(&mut self, task: &Task, processors: &Processors) {
         if self.clock.has_hold()

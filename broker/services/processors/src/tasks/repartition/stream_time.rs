@@ -1,5 +1,5 @@
-//! The records with which a regroup task advances the stream time of its operator tasks: releases, and time records.
-//! Not here: when a release is due ([`TaskClock`](levada_streams::TaskClock)).
+//! The records with which a repartition task advances the stream time of its operator tasks: releases, and time
+//! records. Not here: when a release is due ([`TaskClock`](levada_streams::TaskClock)).
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use levada_model::{CollectTree, Feature, PartitionIndex, Record, Timestamp};
 use levada_streams::{HOLD, HOLD_STEP, HoldStart, Release, Unread};
 use tokio::time::Instant;
 
-use super::RegroupTask;
+use super::RepartitionTask;
 use super::output::append;
 use crate::registry::processors::Processors;
-use crate::steps::regrouped::release_record;
+use crate::steps::repartitioned::release_record;
 use crate::task_error::Halt;
 use crate::tasks::task::source::{Batch, Source};
 use crate::tasks::task::{Iteration, Task};
@@ -19,7 +19,7 @@ use crate::tasks::wall_clock::CHECK_INTERVAL;
 /// The time between two time records.
 const TIME_RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
-impl RegroupTask {
+impl RepartitionTask {
     /// Begins to hold stream time back, if that is needed and possible.
     pub(super) async fn begin_hold(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
         if !self.operator_plan.has_stream_time() || !processors.engine.image().nodes.has(Feature::HeldStreamTime) {
@@ -97,7 +97,7 @@ impl RegroupTask {
         self.clock.has_active_source() && !self.operator_plan.waits_for_time()
     }
 
-    /// Tells all operator tasks up to which time all records are regrouped, if the processor uses the wall clock.
+    /// Tells all operator tasks up to which time all records are repartitioned, if the processor uses the wall clock.
     pub(super) async fn follow_wall_clock(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let Some(clock) = &mut self.wall_clock else { return Ok(()) };
         if self.time_records_at > Instant::now() {

@@ -62,7 +62,7 @@ impl<'a> OriginHeader<'a> {
 }
 
 impl Output {
-    /// The place of a regrouped record in its source, and its timestamp there.
+    /// The place of a repartitioned record in its source, and its timestamp there.
     pub(crate) fn origin(&self) -> Option<(RecordLocation, Timestamp)> {
         let origin = OriginHeader::decode(self.origin.as_ref()?)?;
         let topic = TopicName::new(str::from_utf8(origin.topic).ok()?).ok()?;
@@ -75,20 +75,20 @@ impl Output {
         Some((RecordPlace { topic: str::from_utf8(topic).ok()?, partition, offset }, stored_at))
     }
 
-    /// The versions that made this regrouped record and the following ones of its partition; none if they have not
+    /// The versions that made this repartitioned record and the following ones of its partition; none if they have not
     /// changed.
     pub(crate) fn step_versions(&self) -> Option<Vec<StepVersion>> {
         let origin = OriginHeader::decode(self.origin.as_ref()?).filter(|origin| !origin.modules.is_empty())?;
         serde_json::from_slice(origin.modules).ok()
     }
 
-    /// Whether this is a regrouped record whose time is held back.
+    /// Whether this is a repartitioned record whose time is held back.
     pub(crate) fn is_held(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| origin[0] & IS_HELD != 0)
     }
 
     /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp,
-    /// it is the stored one, so that one wrong clock makes no other record late. For a regrouped record, this was
+    /// it is the stored one, so that one wrong clock makes no other record late. For a repartitioned record, this was
     /// decided before.
     pub(crate) fn advances_to(&self, ahead_ms: i64) -> Timestamp {
         match self.origin.as_deref().and_then(OriginHeader::decode) {
@@ -99,7 +99,7 @@ impl Output {
     }
 }
 
-/// [`Output::advances_to`] for a record that is not regrouped.
+/// [`Output::advances_to`] for a record that is not repartitioned.
 pub(crate) fn time_unless_ahead(time: Timestamp, stored_at: Timestamp, ahead_ms: i64) -> Timestamp {
     // A record of a Kafka producer can have no timestamp, which is -1. Then there is nothing to compare with.
     if stored_at.0 >= 0 && time.0 > stored_at.0.saturating_add(ahead_ms) { stored_at } else { time }
@@ -110,7 +110,7 @@ pub(crate) fn partition_of(group: &[u8], count: u32) -> PartitionIndex {
     PartitionIndex(if count == 1 { 0 } else { partition_of_key(group, count) })
 }
 
-/// The regrouped record for an output of this partition.
+/// The repartitioned record for an output of this partition.
 pub(crate) fn wrap(
     output: &Output,
     topic: &TopicName,
@@ -165,7 +165,7 @@ pub(crate) fn release_record(ReleasedTime { limit, is_last, shared }: ReleasedTi
     Record { value: Some(value.into()), ..Record::default() }
 }
 
-/// Whether a record says up to which time the regroup task has read all records.
+/// Whether a record says up to which time the repartition task has read all records.
 pub(crate) fn is_time_record(record: &CallRecord<'_>) -> bool {
     record.key.is_none() && record.value.is_none()
 }
@@ -180,7 +180,7 @@ pub(super) fn released_time(record: &CallRecord<'_>) -> Option<ReleasedTime> {
     })
 }
 
-/// Makes a regrouped record what it was after the steps. Returns its group key; none if it is malformed.
+/// Makes a repartitioned record what it was after the steps. Returns its group key; none if it is malformed.
 pub(super) fn unwrap(output: &mut Output, topic: &TopicName) -> Option<Bytes> {
     if let Some(header) = output.record.headers.pop_if(|header| header.name == ITEM) {
         output.item_index = header.value?.try_get_u32().ok()?;

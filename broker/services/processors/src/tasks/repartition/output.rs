@@ -1,4 +1,4 @@
-//! The records that a regroup task writes to its internal topic. Not here: their format (`regrouped`).
+//! The records that a repartition task writes to its internal topic. Not here: their format (`repartitioned`).
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use tokio::time::Instant;
 use crate::operator::merge::{Queue, merge_by_time};
 use crate::registry::processors::Processors;
 use crate::steps::outcome::{Output, RowRole};
-use crate::steps::regrouped::{StepVersion, item_header, partition_of, wrap};
+use crate::steps::repartitioned::{StepVersion, item_header, partition_of, wrap};
 use crate::task_error::Halt;
 use crate::tasks::task::Task;
 use crate::tasks::task::source::Batch;
 
 /// Records for the internal topic.
-pub(super) type Regrouped = BTreeMap<PartitionIndex, Vec<(Timestamp, Record)>>;
+pub(super) type Repartitioned = BTreeMap<PartitionIndex, Vec<(Timestamp, Record)>>;
 
 /// Where the outputs of a queue come from.
 pub(super) struct QueueOrigin {
@@ -51,8 +51,8 @@ impl QueueOrigin {
     }
 
     /// The copies of a table's rows.
-    pub(super) fn copy(&self, outputs: &[Output], task_count: u32) -> Regrouped {
-        let mut records = Regrouped::new();
+    pub(super) fn copy(&self, outputs: &[Output], task_count: u32) -> Repartitioned {
+        let mut records = Repartitioned::new();
         for output in outputs.iter().filter(|output| output.role == RowRole::Right && output.record.value.is_some()) {
             let copy = Output { role: RowRole::Copy, ..output.clone() };
             let record = wrap(&copy, &self.topic, self.partition, self.ahead_ms, &[], false);
@@ -67,7 +67,7 @@ pub(super) async fn append(
     groups: &Topic,
     task: &mut Task,
     processors: &Processors,
-    records: Regrouped,
+    records: Repartitioned,
 ) -> Result<(), Halt> {
     if records.is_empty() {
         return Ok(());
@@ -84,14 +84,14 @@ pub(super) async fn append(
     Ok(())
 }
 
-/// The regrouped records for the earliest outputs, and whether a record waits for the next round.
+/// The repartitioned records for the earliest outputs, and whether a record waits for the next round.
 pub(super) fn merge(
     queues: &mut [Queue],
     origins: &[QueueOrigin],
     named: &mut [Vec<StepVersion>],
     clock: &mut TaskClock<Instant>,
-) -> (Regrouped, bool) {
-    let mut records = Regrouped::new();
+) -> (Repartitioned, bool) {
+    let mut records = Repartitioned::new();
     let is_blocked = merge_by_time(queues, &mut |index, outputs| {
         let origin = &origins[index];
         for output in outputs {

@@ -20,7 +20,7 @@ async fn history_of_several_partitions_and_sources_is_merged_by_time_and_no_reco
     )
     .await;
     long_wait()
-        .until("a part is regrouped", async || {
+        .until("a part is repartitioned", async || {
             broker
                 .describe_topic(&me(), &name(GROUPS))
                 .expect("there")
@@ -38,7 +38,7 @@ async fn history_of_several_partitions_and_sources_is_merged_by_time_and_no_reco
 }
 
 #[tokio::test]
-async fn a_record_with_the_most_headers_is_regrouped_and_can_be_late() {
+async fn a_record_with_the_most_headers_is_repartitioned_and_can_be_late() {
     let broker = Broker::new(2).await;
     let mut full = records("a@1 a@15 a@2");
     full.iter_mut().for_each(|produced| {
@@ -113,7 +113,7 @@ async fn a_source_that_is_created_again_is_read_from_its_start_into_the_same_win
 }
 
 #[tokio::test]
-async fn a_regrouped_record_that_is_late_has_its_own_key_and_its_place_in_the_source() {
+async fn a_repartitioned_record_that_is_late_has_its_own_key_and_its_place_in_the_source() {
     let broker = Broker::new(2).await;
     put(&broker, aggregating(OperatorSpec { late: Some(name("late")), ..by_pointer(count()) })).await;
     let mut late = event("a", 1);
@@ -131,7 +131,7 @@ async fn a_regrouped_record_that_is_late_has_its_own_key_and_its_place_in_the_so
 }
 
 #[tokio::test]
-async fn regrouped_records_are_deleted_after_they_are_processed() {
+async fn repartitioned_records_are_deleted_after_they_are_processed() {
     let broker = Broker::new(1).await;
     broker.create("more", 1).await;
     let large = ProduceRecord { timestamp: Some(Timestamp(1)), ..record("a", &"x".repeat(1_000_000)) };

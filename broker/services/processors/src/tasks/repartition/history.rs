@@ -1,11 +1,11 @@
-//! Tells the [`CompactedHistory`] of a stream-table join what the regroup task reads, and keeps its doubts across
+//! Tells the [`CompactedHistory`] of a stream-table join what the repartition task reads, and keeps its doubts across
 //! restarts.
 
 use levada_engine::refresh_marks;
 use levada_metadata::{Image, StateLayout};
 use levada_model::{Feature, ProcessorName, TopicName, ordered};
 
-use super::RegroupTask;
+use super::RepartitionTask;
 use crate::document::SourceUse;
 use crate::operator::compacted_history::{CompactedHistory, HistoryRead};
 use crate::registry::processors::Processors;
@@ -13,7 +13,7 @@ use crate::task_error::Halt;
 use crate::tasks::task::Task;
 use crate::tasks::task::source::{Batch, Source};
 
-impl RegroupTask {
+impl RepartitionTask {
     /// Call it when the sources have their committed counts. A user who has accepted the losses of a rebuild knows that
     /// the history is gone.
     pub(super) async fn open_history(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {

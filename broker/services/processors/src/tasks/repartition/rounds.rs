@@ -1,5 +1,5 @@
-//! The steps of a regroup task's rounds: it reads the ends of its sources, and asks their writers. Not here: the order
-//! of these steps ([`RoundClock`](levada_streams::RoundClock)), the merge (`merge`), and the questions themselves
+//! The steps of a repartition task's rounds: it reads the ends of its sources, and asks their writers. Not here: the
+//! order of these steps ([`RoundClock`](levada_streams::RoundClock)), the merge (`merge`), and the questions themselves
 //! (`writers`).
 
 use std::time::Duration;
@@ -8,7 +8,7 @@ use levada_model::Backoff;
 use levada_streams::{RoundStep, SourceEnd};
 use tokio::time::Instant;
 
-use super::RegroupTask;
+use super::RepartitionTask;
 use crate::registry::processors::Processors;
 use crate::status::writers::{CHECK_BACKOFF, WriterWait};
 use crate::task_error::Halt;
@@ -24,7 +24,7 @@ pub(super) struct RoundWait {
     backoff: Backoff,
 }
 
-impl RegroupTask {
+impl RepartitionTask {
     /// Advances a round until it can read, if the task reads in rounds. Returns the iteration's result if the task must
     /// wait for the writers.
     pub(super) async fn prepare_round(

@@ -39,14 +39,14 @@ use crate::operator::merge::Queue;
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
 use crate::steps::outcome::Output;
-use crate::steps::regrouped::StepVersion;
+use crate::steps::repartitioned::StepVersion;
 use crate::task_error::Halt;
 use output::{QueueOrigin, append, merge};
 use rounds::RoundWait;
 use writer_check::WriterCheck;
 
-/// The work of a regroup task.
-pub(crate) struct RegroupTask {
+/// The work of a repartition task.
+pub(crate) struct RepartitionTask {
     layout: StateLayout,
     groups: Arc<Topic>,
     operator_plan: Arc<OperatorPlan>,
@@ -76,7 +76,7 @@ pub(crate) struct RegroupTask {
     history: Option<CompactedHistory>,
 }
 
-impl RegroupTask {
+impl RepartitionTask {
     /// Adds the copies to the sources.
     pub(crate) fn new(
         layout: StateLayout,
@@ -251,7 +251,7 @@ impl RegroupTask {
     }
 }
 
-impl Work for RegroupTask {
+impl Work for RepartitionTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.batches.clear();
         self.copy_ends = None;
@@ -263,7 +263,7 @@ impl Work for RegroupTask {
         task.sources.iter().for_each(|source| source.progress.lock().behind_ms = None);
         self.named = vec![Vec::new(); self.layout.task_count as usize];
         let plan = task.plan.clone();
-        task.session = CommitSession::open(processors, &plan.definition, TaskId::Regroup).await?;
+        task.session = CommitSession::open(processors, &plan.definition, TaskId::Repartition).await?;
         task.refresh_sources().await?;
         let mut topics: Vec<_> = self.sources(task).iter().map(|source| source.topic.clone()).collect();
         topics.dedup_by_key(|topic| topic.id());
@@ -300,7 +300,7 @@ impl Work for RegroupTask {
         if !task.sources.iter().any(Source::has_news) {
             return self.run_quiet_iteration(task, processors).await;
         }
-        let bytes_max = limits::PROCESSOR_REGROUPED_BYTES_MAX;
+        let bytes_max = limits::PROCESSOR_REPARTITIONED_BYTES_MAX;
         if let Some(full) = self.groups.state().partitions().find(|partition| partition.size_bytes() > bytes_max) {
             return Err(Halt::Backoff(format!(
                 "operator task {} has more than {bytes_max} bytes to read",
