@@ -371,8 +371,10 @@ pub(crate) fn time_ms(time: &Value<'_>, ty: &Type) -> Option<i64> {
     }
 }
 
+/// Returns `None` for a nested column, whose comparisons have rules of their own. For example, an interval is compared
+/// by its length.
 fn bind_converted(column: &Expr, conversion: Option<Conversion>, chain: &mut RowChain) -> Option<Bound> {
-    let bound = bind(column, chain).ok()?;
+    let bound = bind(column, chain).ok().filter(|bound| !bound.ty().is_nested())?;
     Some(match conversion {
         Some(conversion) => Bound::new(Type::Null, Node::Convert(bound.into(), conversion), ""),
         None => bound,
