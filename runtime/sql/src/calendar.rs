@@ -114,7 +114,12 @@ impl Interval {
 
     /// Returns the length in milliseconds, counting a month as 30 days.
     pub(crate) fn total_ms(self) -> Result<i64, Failure> {
-        self.months.checked_mul(MONTH_MS).and_then(|ms| ms.checked_add(self.ms)).ok_or(Failure::OVERFLOW)
+        i64::try_from(self.length()).map_err(|_| Failure::OVERFLOW)
+    }
+
+    /// Returns [`total_ms`](Self::total_ms) in a type that cannot overflow.
+    pub(crate) fn length(self) -> i128 {
+        i128::from(self.months) * i128::from(MONTH_MS) + i128::from(self.ms)
     }
 
     /// Whether its length has another number of whole months than `months`, as `'40 days'` and `'1 month -1 day'` do.

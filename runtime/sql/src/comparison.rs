@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 
+use crate::calendar::Interval;
 use crate::conversion::{Conversion, type_beside_day};
 use crate::faults::Faults;
 use crate::syntax::Operator;
@@ -16,6 +17,23 @@ pub(crate) struct Side<'v, 'a> {
     pub(crate) value: &'v Value<'a>,
     /// The text of its expression.
     pub(crate) label: &'v str,
+}
+
+impl Value<'_> {
+    /// The order of [`compare`](Self::compare), except that an interval counts as its length, also inside an array, a
+    /// map or a struct. Operators and functions use it, because no stored state depends on their order.
+    #[inline]
+    pub(crate) fn compare_by_length(&self, other: &Value<'_>) -> Ordering {
+        match (self, other) {
+            (Self::Array(_) | Self::Map(_) | Self::Struct(_), Value::Array(_) | Value::Map(_) | Value::Struct(_)) => {
+                match Interval::of_value(self).zip(Interval::of_value(other)) {
+                    Some((a, b)) => a.length().cmp(&b.length()),
+                    None => self.compare_containers(other, |a, b| a.compare_by_length(b)),
+                }
+            }
+            _ => self.compare(other),
+        }
+    }
 }
 
 /// The result of a comparison; none for NULL.
@@ -43,7 +61,7 @@ pub(crate) fn compare(
             }
             Some(a.cmp(b))
         }
-        _ => Some(left.value.compare(right.value)),
+        _ => Some(left.value.compare_by_length(right.value)),
     };
     match (operator, order) {
         (Operator::IsDistinctFrom, _) => Some(order != Some(Ordering::Equal)),

@@ -253,7 +253,7 @@ impl<'a, 'r> Context<'a, 'r> {
             Node::Tests { decisive, value: subject, tests } => self.tests(*decisive, subject, tests),
             Node::InSet(value, set) => {
                 let value = self.some(value)?;
-                let is_member = set.binary_search_by(|member| member.compare(&value)).is_ok();
+                let is_member = set.binary_search_by(|member| member.compare_by_length(&value)).is_ok();
                 if is_member || !set.last().is_some_and(Value::is_null) {
                     Value::Boolean(is_member)
                 } else {

@@ -179,16 +179,19 @@ pub(crate) fn is_comparison(expr: &Expr) -> bool {
     }
 }
 
-/// Whether the expression compares its child with this index.
-pub(crate) fn is_compared(expr: &Expr, child: usize) -> bool {
-    match &expr.kind {
-        ExprKind::Binary { operator: Operator::IsDistinctFrom | Operator::IsNotDistinctFrom, .. } => true,
-        // The operand is followed by a value and a result for each `WHEN`.
-        ExprKind::Case { operand: Some(_), branches, .. } => {
-            child == 0 || (child % 2 == 1 && child < 2 * branches.len())
-        }
-        _ => is_comparison(expr),
+/// Turns the intervals among the operands of a comparison into their milliseconds.
+pub(crate) fn measure_compared_intervals(operands: &mut [Operand]) -> Result<(), SqlError> {
+    if !operands.iter().any(Operand::is_interval) {
+        return Ok(());
     }
+    for operand in operands {
+        operand.measure_interval();
+        operand.read_literal(&Type::BigInt);
+        if *operand.ty() == Type::String {
+            return Err(operand.error("it is compared with an interval: write ::INTERVAL after it"));
+        }
+    }
+    Ok(())
 }
 
 /// Adds an interval to a `TIMESTAMP`, a `DATE` or a `TIME`, keeping its type. A `TIME` wraps around at midnight.

@@ -63,7 +63,9 @@ impl SeenKinds {
         if self.has_number_or_months && self.misplaced.is_some() {
             return None;
         }
-        self.has_number_or_months |= is_number_or_has_months(value);
+        // The partner with months can be on the other side of a join, or in another batch.
+        let is_joined_interval = !matches!(value_use, ValueUse::Order) && Interval::of_value(value).is_some();
+        self.has_number_or_months |= is_joined_interval || is_number_or_has_months(value);
         if self.misplaced.is_none() && value_use.misplaces(value) {
             self.misplaced = Some(value.borrowed().into_owned());
         }

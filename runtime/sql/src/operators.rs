@@ -12,7 +12,7 @@ use crate::conversion::Conversion;
 use crate::error::SqlError;
 use crate::expression::{Arithmetic, Bound, Node, Test};
 use crate::faults::{Faults, excerpt};
-use crate::intervals::{INTERVAL, TimeOperation, is_compared};
+use crate::intervals::{INTERVAL, TimeOperation, is_comparison, measure_compared_intervals};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::syntax::{Expr, ExprKind, Name, Operator, REMOVE_FIELD, check_unique};
@@ -28,10 +28,8 @@ struct Operands(std::vec::IntoIter<Operand>);
 /// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda. `needs` gets the
 /// features of the operands that the node does not keep.
 pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_interval: bool, needs: &mut Needs) -> Typed {
-    for (index, operand) in operands.iter_mut().enumerate() {
-        if is_compared(expr, index) {
-            operand.measure_interval();
-        }
+    if is_comparison(expr) {
+        measure_compared_intervals(&mut operands)?;
     }
     let span = expr.span;
     let mut operands = Operands(operands.into_iter());
@@ -127,7 +125,7 @@ fn member_of(mut operands: Operands, needs: &mut Needs) -> Result<Node, SqlError
         value.convert(conversion, &Type::Null);
     }
     needs.merge(tests.iter().map(|test| test.other.needs).collect());
-    set.sort_by(Value::compare);
+    set.sort_by(Value::compare_by_length);
     Ok(Node::InSet(value.bound.into(), set))
 }
 
@@ -158,7 +156,7 @@ fn in_keys(mut value: Operand, key_type: &Type, keys: Vec<Value<'static>>) -> Re
     };
     let mut set: Vec<_> =
         keys.into_iter().map(|key| conversion.run("", &key, &mut Faults::new(Timestamp(0)))).collect();
-    set.sort_by(Value::compare);
+    set.sort_by(Value::compare_by_length);
     // Without a conversion, the column has the same index as for `=`.
     if conversion != Conversion::Implicit(value.ty().clone()) {
         value.convert(conversion, &Type::Null);

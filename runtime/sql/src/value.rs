@@ -209,12 +209,23 @@ impl<'a> Value<'a> {
                 i128::from(*a).cmp(&(*b as i128)).then(0.0.partial_cmp(&b.fract()).unwrap_or(Ordering::Equal))
             }
             (Self::Int(_) | Self::Double(_), Value::Int(_) | Value::Decimal(_)) => other.compare(self).reverse(),
+            _ => self.compare_containers(other, |a, b| a.compare(b)),
+        }
+    }
+
+    /// Compares two arrays, maps or structs by their elements, and any other two values by their kinds.
+    pub(crate) fn compare_containers(
+        &self,
+        other: &Value<'_>,
+        compare: fn(&Value<'_>, &Value<'_>) -> Ordering,
+    ) -> Ordering {
+        match (self, other) {
             (Self::Array(a), Value::Array(b)) => {
-                let mut orders = a.iter().zip(b.iter()).map(|(a, b)| a.compare(b));
+                let mut orders = a.iter().zip(b.iter()).map(|(a, b)| compare(a, b));
                 orders.find(|order| order.is_ne()).unwrap_or(a.len().cmp(&b.len()))
             }
             (Self::Map(a), Value::Map(b)) | (Self::Struct(a), Value::Struct(b)) => {
-                let mut orders = a.iter().zip(b.iter()).map(|(a, b)| a.0.cmp(&b.0).then_with(|| a.1.compare(&b.1)));
+                let mut orders = a.iter().zip(b.iter()).map(|(a, b)| a.0.cmp(&b.0).then_with(|| compare(&a.1, &b.1)));
                 orders.find(|order| order.is_ne()).unwrap_or(a.len().cmp(&b.len()))
             }
             _ => self.kind().cmp(&other.kind()),

@@ -14,6 +14,7 @@ use crate::error::SqlError;
 use crate::expression::Bound;
 use crate::faults::excerpt;
 use crate::functions::{self, Aggregate, Statistic};
+use crate::intervals::INTERVAL;
 use crate::limits::SQL_COLLECTED_VALUES_MAX;
 use crate::syntax::{AggregateClauses, Expr, ExprKind, Name, SortOrder};
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
@@ -317,7 +318,12 @@ impl CallSite<'_> {
         let bound = bind(value, self.scope)?;
         let ty = bound.ty();
         if !ty.is_number() && !matches!(ty, Type::Json | Type::Null) {
-            let detail = format!("{} needs a number, not {ty}: write CAST({value} AS DOUBLE)", self.call);
+            let remedy = match ty {
+                _ if *ty == *INTERVAL => format!(": for its seconds, write EXTRACT(EPOCH FROM {value})"),
+                _ if ty.casts_to(&Type::Double) => format!(": write CAST({value} AS DOUBLE)"),
+                _ => String::new(),
+            };
+            let detail = format!("{} needs a number, not {ty}{remedy}", self.call);
             return Err(SqlError::invalid(value.span, detail));
         }
         Ok(bound)

@@ -6,7 +6,6 @@ use levada_model::Feature;
 
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
-use crate::calendar::Interval;
 use crate::call::{Call, Function};
 use crate::conversion::Conversion;
 use crate::error::SqlError;
@@ -171,12 +170,7 @@ fn try_cast(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn null_if(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(call.unify(0..2)?, |args| {
         let value = args.some(0)?;
-        let other = args.value(1);
-        let is_equal = match [&value, &other].map(Interval::of_value) {
-            [Some(one), Some(other)] => one.total_ms()? == other.total_ms()?,
-            _ => value.compare(&other).is_eq(),
-        };
-        Ok(if is_equal { Value::Null } else { value })
+        Ok(if value.compare_by_length(&args.value(1)).is_eq() { Value::Null } else { value })
     }))
 }
 

@@ -304,10 +304,10 @@ fn shares_elements(call: &mut Call<'_>, wanted: Wanted) -> Result<Function, SqlE
         let first = flat(&args.array(0)?);
         let second = flat(&args.array(1)?);
         spend_sort(args, &[&first[..], &second[..]].concat())?;
-        let order = sorted_indexes(&first, &|a, b| a.compare(b));
-        let mut tests = second
-            .iter()
-            .map(|value| !value.is_null() && order.binary_search_by(|index| first[*index].compare(value)).is_ok());
+        let order = sorted_indexes(&first, &|a, b| a.compare_by_length(b));
+        let mut tests = second.iter().map(|value| {
+            !value.is_null() && order.binary_search_by(|index| first[*index].compare_by_length(value)).is_ok()
+        });
         Ok(Value::Boolean(match wanted {
             Wanted::All => tests.all(|is_found| is_found),
             Wanted::Any => tests.any(|is_found| is_found),

@@ -109,8 +109,8 @@ fn combine(call: &mut Call<'_>, is_kept: fn(bool, bool) -> bool) -> Result<Funct
         let second = if args.len() == 2 { args.array(1)? } else { Default::default() };
         let values = [&*first, &*second].concat();
         spend_sort(args, &values)?;
-        let order = sorted_indexes(&values, &|a, b| a.compare(b));
-        let groups = order.chunk_by(|a, b| values[*a].compare(&values[*b]).is_eq());
+        let order = sorted_indexes(&values, &|a, b| a.compare_by_length(b));
+        let groups = order.chunk_by(|a, b| values[*a].compare_by_length(&values[*b]).is_eq());
         let kept = groups.filter(|equal| is_kept(equal[0] < first.len(), equal[equal.len() - 1] >= first.len()));
         let mut indexes: Vec<_> = kept.map(|equal| equal[0]).collect();
         indexes.sort_unstable();

@@ -108,7 +108,7 @@ impl OverColumn {
 
     /// The unit of its frame, if that has a distance between two ordering values.
     pub(super) fn measured_unit(&self) -> Option<FrameUnit> {
-        self.frame.filter(|frame| is_measured(*frame)).map(|frame| frame.unit)
+        self.frame.filter(|frame| frame.is_measured()).map(|frame| frame.unit)
     }
 
     /// Adds it to a row that has no closing brace yet.
@@ -201,7 +201,7 @@ fn aggregate(name: &str, call: &OverCall, frame: Frame, decoder: &RowDecoder) ->
 
 fn checked_frame(call: &OverCall, span: Span, scope: &mut dyn Scope) -> Result<Frame, SqlError> {
     let frame = call.window.frame.unwrap_or(Frame::DEFAULT);
-    if !is_measured(frame) {
+    if !frame.is_measured() {
         return Ok(frame);
     }
     let [item] = &call.window.order_by[..] else {
@@ -221,10 +221,6 @@ fn checked_frame(call: &OverCall, span: Span, scope: &mut dyn Scope) -> Result<F
         Some(detail) => Err(SqlError::invalid(item.value.span, detail)),
         None => Ok(Frame { start: in_steps(frame.start, bound.ty()), end: in_steps(frame.end, bound.ty()), ..frame }),
     }
-}
-
-fn is_measured(frame: Frame) -> bool {
-    matches!(frame.unit, FrameUnit::Range | FrameUnit::Time) && [frame.start, frame.end].into_iter().any(f64::is_normal)
 }
 
 /// An argument that is a number of rows.

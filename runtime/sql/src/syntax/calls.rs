@@ -82,6 +82,12 @@ pub(crate) enum FrameUnit {
 impl Frame {
     /// All rows up to the last one that is equal to the current row. Without `ORDER BY`, all rows are equal.
     pub(crate) const DEFAULT: Self = Self { unit: FrameUnit::Range, start: f64::NEG_INFINITY, end: 0.0 };
+
+    /// Whether the frame has a distance between two ordering values.
+    pub(crate) fn is_measured(self) -> bool {
+        matches!(self.unit, FrameUnit::Range | FrameUnit::Time)
+            && [self.start, self.end].into_iter().any(f64::is_normal)
+    }
 }
 
 impl AggregateClauses {

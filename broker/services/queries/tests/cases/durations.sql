@@ -112,3 +112,23 @@ WITH q AS (SELECT n - ROWOFFSET AS rest FROM x) SELECT rest AS v FROM q; -- rows
 SELECT b - ROWTIME AS v FROM x WHERE n > 1; -- rows: [null] -- warning: for a time, write CAST(… AS TIMESTAMP)
 CREATE STREAM y AS SELECT *, b::TIMESTAMP - a AS wait FROM x;
 SELECT DAY(wait) AS v FROM (SELECT * FROM y); -- rows: [3,1]
+
+-- case: Filters and sorts compare intervals by their length
+CREATE TABLE plans (id INT PRIMARY KEY, period STRUCT<months BIGINT, milliseconds BIGINT>);
+INSERT INTO plans VALUES (1, INTERVAL 1 MONTH), (2, INTERVAL 45 DAYS), (3, INTERVAL 7 DAYS), (4, INTERVAL 1 YEAR);
+SELECT id AS v FROM plans WHERE period = INTERVAL 30 DAYS; -- rows: [1]
+SELECT id AS v FROM plans WHERE period IN (INTERVAL 1 WEEK, INTERVAL 2 WEEKS); -- rows: [3]
+SELECT id AS v FROM plans WHERE (period, id) > (INTERVAL 1 MONTH, 1) ORDER BY id; -- rows: [2,4]
+SELECT id AS v FROM plans ORDER BY period; -- rows: [3,1,2,4]
+SELECT id AS v FROM plans WHERE id < 4 ORDER BY period DESC LIMIT 1; -- rows: [2]
+SELECT period->months AS v FROM (SELECT DISTINCT period FROM plans WHERE id < 4 ORDER BY period DESC LIMIT 1); -- rows: [0]
+SELECT MIN(id) AS v FROM plans GROUP BY period ORDER BY period; -- rows: [3,1,2,4]
+SELECT DISTINCT ON (period) id AS v FROM plans ORDER BY period, id; -- rows: [3,1,2,4]
+SELECT id AS v FROM plans QUALIFY ROW_NUMBER() OVER (ORDER BY period) = 2; -- rows: [1]
+SELECT MAX_BY(id, period) AS v FROM plans WHERE id < 4; -- rows: [2]
+SELECT ARRAY_AGG(id ORDER BY period) AS v FROM plans; -- rows: [[3,1,2,4]]
+SELECT (PERCENTILE_DISC(1) WITHIN GROUP (ORDER BY period))->months AS v FROM plans WHERE id > 2; -- rows: [12]
+SELECT id FROM plans WHERE period > '1 month'; -- error: write ::INTERVAL after it
+SELECT SUM(period) FROM plans; -- error: write EXTRACT(EPOCH FROM period)
+SELECT COUNT(*) OVER (ORDER BY period RANGE 5 PRECEDING) FROM plans; -- error: needs a number or a time in ORDER BY
+CREATE STREAM periods (period INTERVAL); -- error: declare a STRING, and read it with ::INTERVAL

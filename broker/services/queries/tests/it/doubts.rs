@@ -109,29 +109,29 @@ fn an_order_and_a_join_warn_of_texts_among_numbers() {
 }
 
 #[test]
-fn an_order_and_a_join_warn_of_intervals_that_mix_months_and_days() {
+fn an_extreme_and_a_join_warn_of_intervals_whose_days_overlap_months() {
     on_one_node(async |node| {
-        for (table, lengths, is_mixed) in [
-            ("mixed", ["1 month", "30 days", "40 days"], true),
-            ("signs", ["1 month -25 days", "10 days", "1 day"], true),
-            ("days", ["10 days", "30 days", "40 days"], false),
-            ("months", ["1 month", "-29 days", "1 year 3 days"], false),
+        for (table, lengths, is_mixed, overlaps) in [
+            ("mixed", ["1 month", "30 days", "40 days"], true, true),
+            ("signs", ["1 month -25 days", "10 days", "1 day"], true, true),
+            ("days", ["10 days", "30 days", "40 days"], false, true),
+            ("months", ["1 month", "-29 days", "1 year 3 days"], false, false),
         ] {
             let [a, b, c] = lengths;
             node.sql(&format!("CREATE STREAM {table} (id INT, s STRING)")).await;
             node.sql(&format!("INSERT INTO {table} VALUES (1, '{a}'), (2, '{b}'), (3, '{c}')")).await;
-            for query in [
-                "SELECT id FROM t ORDER BY x",
-                "SELECT MAX(x) FROM t",
-                "SELECT MAX_BY(id, x) FROM t",
-                "SELECT RANK() OVER (ORDER BY x) FROM t",
-                "SELECT ARRAY_MAX(ARRAY_AGG(x)) FROM t",
-                "SELECT ARRAY_SORT(ARRAY_AGG(x)) FROM t",
-                "SELECT a.id FROM t a JOIN t b ON a.x = b.x",
-                "SELECT a.id FROM t a JOIN t b WITHIN 1 HOUR ON a.x = b.x",
-                "SELECT id FROM t WHERE x IN (SELECT x FROM t)",
+            for (query, may_differ) in [
+                ("SELECT id FROM t ORDER BY x", false),
+                ("SELECT MAX_BY(id, x) FROM t", false),
+                ("SELECT RANK() OVER (ORDER BY x) FROM t", false),
+                ("SELECT MAX(x) FROM t", is_mixed),
+                ("SELECT ARRAY_MAX(ARRAY_AGG(x)) FROM t", is_mixed),
+                ("SELECT ARRAY_SORT(ARRAY_AGG(x)) FROM t", is_mixed),
+                ("SELECT a.id FROM t a JOIN t b ON a.x = b.x", overlaps),
+                ("SELECT a.id FROM t a JOIN t b WITHIN 1 HOUR ON a.x = b.x", overlaps),
+                ("SELECT id FROM t WHERE x IN (SELECT x FROM t)", overlaps),
             ] {
-                for (value, is_warned) in [("s::INTERVAL", is_mixed), ("EXTRACT(EPOCH FROM s::INTERVAL)", false)] {
+                for (value, is_warned) in [("s::INTERVAL", may_differ), ("EXTRACT(EPOCH FROM s::INTERVAL)", false)] {
                     let sql = format!("WITH t AS (SELECT id, {value} AS x FROM {table}) {query}");
                     let found = warnings(&node, &sql).await;
                     assert_eq!(found.contains("not compared by its length"), is_warned, "{sql}: {found}");

@@ -223,6 +223,7 @@ impl<'a> Select<'a> {
         }
         self.distinct_on = query.distinct_on.iter().map(|value| self.sort_value(value)).collect::<Result<_, _>>()?;
         meanings::check_order(&mut self.order, &self.names);
+        self.order.iter_mut().for_each(|item| meanings::order_by_length(&mut item.value, &self.names));
         let distinct = if query.is_distinct { self.outputs.values() } else { self.distinct_on.iter().collect() };
         self.check_equal_values(&groups.iter().collect::<Vec<_>>());
         self.check_equal_values(&distinct);

@@ -33,7 +33,7 @@ use self::database::{read_json_text, read_json_texts};
 use self::operations::Check;
 pub(in crate::plan) use self::operations::{check_sources, database_type};
 pub(in crate::plan) use self::roles::PostgresType;
-pub(in crate::plan) use self::uses::Rewrite;
+pub(in crate::plan) use self::uses::{Rewrite, order_by_length};
 use super::names::Names;
 use super::trees;
 use crate::calendar::{DAY_MS, Interval};
@@ -311,6 +311,7 @@ impl Walk<'_> {
         if !function.arguments.contains(&count) {
             return None;
         }
+        self.order_rows_by_length(function, expr);
         let takes_differences = wants_intervals(expr, false);
         let mut operands = operands(expr, meanings);
         match function.traits.means {

@@ -5,10 +5,12 @@
 use super::{Meaning, Operand, Walk, lacks_zone, operands, text_of};
 use crate::calendar::DAY_MS;
 use crate::coercion::BYTES_AS_TEXT;
+use crate::functions::{Compares, FunctionInfo};
 use crate::intervals::INTERVAL;
 use crate::plan::catalog::Column;
+use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees;
-use crate::syntax::{Expr, ExprKind, Operator};
+use crate::syntax::{Expr, ExprKind, Frame, Operator};
 use crate::types::Type;
 
 const DAY_SECONDS: i64 = DAY_MS / 1_000;
@@ -56,7 +58,36 @@ impl Rewrite {
     }
 }
 
+/// Makes a resolved value of `ORDER BY` sort intervals by their length. A document compares their months first, because
+/// stored states have that order.
+pub(in crate::plan) fn order_by_length(value: &mut Expr, names: &Names<'_>) {
+    if names.result_type(value).is_ok_and(|ty| ty == *INTERVAL) {
+        *value = Expr::call("EPOCH", vec![value.clone()], value.span);
+    }
+}
+
 impl Walk<'_> {
+    /// Applies [`order_by_length`] to the values that only order the rows of a call, and do not become its result.
+    pub(super) fn order_rows_by_length(&self, function: &FunctionInfo, call: &mut Expr) {
+        let (arguments, clauses) = match &mut call.kind {
+            ExprKind::Call { arguments, clauses, .. } => (arguments, clauses),
+            ExprKind::Over(call) => {
+                if !call.window.frame.is_some_and(Frame::is_measured) {
+                    call.window.order_by.iter_mut().for_each(|item| order_by_length(&mut item.value, self.names));
+                }
+                (&mut call.arguments, &mut call.clauses)
+            }
+            _ => return,
+        };
+        match (function.traits.compares, clauses) {
+            (Compares::OrderOfSecond, _) => order_by_length(&mut arguments[1], self.names),
+            (Compares::Nothing, Some(clauses)) if !clauses.is_distinct && !arguments.is_empty() => {
+                clauses.order_by.iter_mut().for_each(|item| order_by_length(&mut item.value, self.names));
+            }
+            _ => (),
+        }
+    }
+
     /// An interval in a comparison counts as its milliseconds.
     pub(super) fn compare(&self, operands: &mut [Operand<'_>]) {
         let depends_on_unit = operands.iter().any(|operand| {
