@@ -179,6 +179,15 @@ pub(crate) fn is_comparison(expr: &Expr) -> bool {
     }
 }
 
+/// Whether the type is an interval, or has one among its elements or fields.
+pub(crate) fn has_interval(ty: &Type) -> bool {
+    match ty {
+        Type::Array(element) | Type::Map(element) => has_interval(element),
+        Type::Struct(fields) => *ty == *INTERVAL || fields.iter().any(|field| has_interval(&field.1)),
+        _ => false,
+    }
+}
+
 /// Turns the intervals among the operands of a comparison into their milliseconds.
 pub(crate) fn measure_compared_intervals(operands: &mut [Operand]) -> Result<(), SqlError> {
     if !operands.iter().any(Operand::is_interval) {

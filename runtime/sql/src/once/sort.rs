@@ -70,10 +70,8 @@ impl Sort {
     fn keep(&mut self, row: &OnceRow, faults: &mut Faults) {
         let Ok(text) = str::from_utf8(&row.value) else { return };
         let (shown, values) = self.read(text);
-        for (index, value) in values.iter().enumerate() {
-            if matches!(value, Value::Json(_) | Value::Struct(_)) {
-                faults.note_kind(index, "ORDER BY", value, ValueUse::Order);
-            }
+        for (index, value) in values.iter().enumerate().filter(|(_, value)| matches!(value, Value::Json(_))) {
+            faults.note_kind(index, "ORDER BY", value, ValueUse::Order);
         }
         if self.is_cut && compare(&self.plan.keys, &values, &self.rows[self.end - 1].values).is_ge() {
             self.has_misordered_times |= are_misordered(&values, &self.rows[self.end - 1].values);

@@ -210,7 +210,7 @@ impl Parser<'_> {
     }
 
     fn plain_type(&mut self) -> Result<Type, SqlError> {
-        self.reject(&[("INTERVAL", ("a declared INTERVAL is", "declare a STRING, and read it with ::INTERVAL"))])?;
+        self.reject(&[("INTERVAL", ("the type INTERVAL is", "use a STRING, and read it with ::INTERVAL"))])?;
         if let Some((_, found)) = SIZED_NAMES.into_iter().find(|(word, _)| self.take(word)) {
             self.needs.add(Feature::SqlSizedTypes);
             return Ok(found);

@@ -128,7 +128,10 @@ SELECT id AS v FROM plans QUALIFY ROW_NUMBER() OVER (ORDER BY period) = 2; -- ro
 SELECT MAX_BY(id, period) AS v FROM plans WHERE id < 4; -- rows: [2]
 SELECT ARRAY_AGG(id ORDER BY period) AS v FROM plans; -- rows: [[3,1,2,4]]
 SELECT (PERCENTILE_DISC(1) WITHIN GROUP (ORDER BY period))->months AS v FROM plans WHERE id > 2; -- rows: [12]
+SELECT PERCENTILE_CONT(0.5) WITHIN GROUP (ORDER BY period) FROM plans; -- error: needs a number
+SELECT MAX_BY(id, (period, id)) AS v FROM plans; -- rows: [4] -- warning: by their months first
+CREATE TABLE longest AS SELECT id, MAX_BY(id, period) AS v FROM plans GROUP BY id; -- warning: by their months first
 SELECT id FROM plans WHERE period > '1 month'; -- error: write ::INTERVAL after it
 SELECT SUM(period) FROM plans; -- error: write EXTRACT(EPOCH FROM period)
 SELECT COUNT(*) OVER (ORDER BY period RANGE 5 PRECEDING) FROM plans; -- error: needs a number or a time in ORDER BY
-CREATE STREAM periods (period INTERVAL); -- error: declare a STRING, and read it with ::INTERVAL
+CREATE STREAM periods (period INTERVAL); -- error: use a STRING, and read it with ::INTERVAL

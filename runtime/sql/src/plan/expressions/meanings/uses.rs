@@ -5,11 +5,12 @@
 use super::{Meaning, Operand, Walk, lacks_zone, operands, text_of};
 use crate::calendar::DAY_MS;
 use crate::coercion::BYTES_AS_TEXT;
-use crate::functions::{Compares, FunctionInfo};
-use crate::intervals::INTERVAL;
+use crate::functions::{Compares, FunctionInfo, Reads};
+use crate::intervals::{INTERVAL, has_interval};
 use crate::plan::catalog::Column;
 use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees;
+use crate::plan::planner::Mode;
 use crate::syntax::{Expr, ExprKind, Frame, Operator};
 use crate::types::Type;
 
@@ -58,11 +59,18 @@ impl Rewrite {
     }
 }
 
-/// Makes a resolved value of `ORDER BY` sort intervals by their length. A document compares their months first, because
-/// stored states have that order.
+/// Makes a resolved value of `ORDER BY` sort intervals by their length, or warns. A document compares their months
+/// first. A persistent query keeps that order, so that its statement still fits the state that it has stored.
 pub(in crate::plan) fn order_by_length(value: &mut Expr, names: &Names<'_>) {
-    if names.result_type(value).is_ok_and(|ty| ty == *INTERVAL) {
+    let Ok(ty) = names.result_type(value) else { return };
+    if ty == *INTERVAL && names.planner.mode != Mode::Persistent {
         *value = Expr::call("EPOCH", vec![value.clone()], value.span);
+    } else if has_interval(&ty) {
+        names.planner.notes.add_slip(format!(
+            "{} orders intervals by their months first, and not by their length: write EXTRACT(EPOCH FROM …) around \
+             each interval",
+            names.shown(value)
+        ));
     }
 }
 
@@ -79,12 +87,15 @@ impl Walk<'_> {
             }
             _ => return,
         };
-        match (function.traits.compares, clauses) {
-            (Compares::OrderOfSecond, _) => order_by_length(&mut arguments[1], self.names),
-            (Compares::Nothing, Some(clauses)) if !clauses.is_distinct && !arguments.is_empty() => {
-                clauses.order_by.iter_mut().for_each(|item| order_by_length(&mut item.value, self.names));
-            }
-            _ => (),
+        if function.traits.compares == Compares::OrderOfSecond {
+            order_by_length(&mut arguments[1], self.names);
+        }
+        if let Some(clauses) = clauses
+            && function.traits.reads == Reads::RowOrder
+            // With `DISTINCT`, the order must repeat the argument.
+            && (!clauses.is_distinct || self.names.planner.mode == Mode::Persistent)
+        {
+            clauses.order_by.iter_mut().for_each(|item| order_by_length(&mut item.value, self.names));
         }
     }
 
