@@ -201,7 +201,7 @@ impl Inspector {
 /// Checks the sizes on which the compiler's time and memory for a function depend.
 fn check_function(body: &FunctionBody<'_>) -> Result<(), ModuleLoadError> {
     let range = body.range();
-    at_most("bytes in one function", (range.end - range.start) as u64, FUNCTION_BYTES_MAX)?;
+    at_most("bytes in one function", range.end - range.start, FUNCTION_BYTES_MAX)?;
     let mut locals = 0;
     for group in body.get_locals_reader().map_err(invalid)? {
         locals += u64::from(group.map_err(invalid)?.0);

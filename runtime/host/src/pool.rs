@@ -76,7 +76,7 @@ impl Drop for InstanceSlot {
 
 fn reserve(counter: &AtomicUsize, amount: usize, max: usize) -> bool {
     counter
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| used.checked_add(amount).filter(|sum| *sum <= max))
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, |used| used.checked_add(amount).filter(|sum| *sum <= max))
         .is_ok()
 }
 

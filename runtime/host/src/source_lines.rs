@@ -50,11 +50,12 @@ pub(crate) fn with_lines_in_names(wasm: &[u8]) -> Option<Vec<u8>> {
                 imported =
                     imports.into_imports().flatten().filter(|import| matches!(import.ty, TypeRef::Func(_))).count();
             }
-            Payload::CodeSectionStart { range, .. } => code_start = range.start,
+            Payload::CodeSectionStart { unchecked_range, .. } => code_start = unchecked_range.start,
             Payload::CodeSectionEntry(body) => bodies.push(body),
             _ => (),
         }
         if let Some((id, range)) = section {
+            let range = usize::try_from(range.start).ok()?..usize::try_from(range.end).ok()?;
             module.section(&RawSection { id, data: wasm.get(range)? });
         }
     }
@@ -79,7 +80,7 @@ pub(crate) fn with_lines_in_names(wasm: &[u8]) -> Option<Vec<u8>> {
     (!functions.is_empty()).then(|| module.finish())
 }
 
-fn lines_of_calls(info: &DebugInfo<'_>, body: &FunctionBody<'_>, code_start: usize) -> Option<String> {
+fn lines_of_calls(info: &DebugInfo<'_>, body: &FunctionBody<'_>, code_start: u64) -> Option<String> {
     let mut lines = String::new();
     for operator in body.get_operators_reader().ok()?.into_iter_with_offsets() {
         if let (Operator::Call { .. } | Operator::CallIndirect { .. }, at) = operator.ok()?
@@ -92,8 +93,8 @@ fn lines_of_calls(info: &DebugInfo<'_>, body: &FunctionBody<'_>, code_start: usi
 }
 
 /// The innermost line of the author among the functions that are inlined at an address.
-fn authors_line(info: &DebugInfo<'_>, address: usize) -> Option<String> {
-    let mut frames = info.find_frames(address as u64).skip_all_loads().ok()?;
+fn authors_line(info: &DebugInfo<'_>, address: u64) -> Option<String> {
+    let mut frames = info.find_frames(address).skip_all_loads().ok()?;
     loop {
         let location = frames.next().ok()??.location;
         let Some((path, line)) = location.and_then(|location| location.file.zip(location.line)) else { continue };

@@ -8,7 +8,9 @@ use levada_extension::VisitEntry;
 use levada_log::{Storage, is_out_of_space};
 use levada_streams::{FileError, FileWriter, StateFile};
 use parking_lot::Mutex;
-use redb::{CompactionError, Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{
+    CompactionError, CompactionMode, Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
+};
 
 use crate::filter::KeyFilter;
 use crate::pages::{Backend, Pages};
@@ -221,7 +223,7 @@ impl Writing {
         if !is_wasteful || content_bytes > self.content_bytes_max / 2 {
             return Ok(());
         }
-        match self.database.compact() {
+        match self.database.compact(CompactionMode::Balanced) {
             // A scan is running. The next write tries again.
             Err(CompactionError::TransactionInProgress) => return Ok(()),
             compacted => compacted?,

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use levada_log::{File, crc32c};
 use parking_lot::RwLock;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 const PAGE_BYTES: usize = 4096;
 const CHECKSUM_BYTES: usize = 4;
@@ -255,24 +255,24 @@ impl fmt::Debug for Backend {
 }
 
 impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.state.read().header.len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read(offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync(&mut self.0.state.write())
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync(&mut self.0.state.write())?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write(offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write(offset, data)?)
     }
 }
 

@@ -266,7 +266,7 @@ impl ReadLimit {
     /// Counts records. Returns how many of them are below the maximum.
     fn count(&self, records: u64) -> u64 {
         let before =
-            self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(records)));
+            self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(records)));
         before.unwrap_or_else(|left| left).min(records)
     }
 }

@@ -53,7 +53,8 @@ impl GoProgram {
         let contract = resolve.push_str("contract.wit", CONTRACT)?;
         let world = resolve.select_world(&[contract], Some(str::from_utf8(world)?))?;
         let mut module = wasm.to_vec();
-        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+        let canonical_names = false;
+        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, canonical_names)?;
         Ok(Some(Self { module, adapter: adapter_for(wasm)? }))
     }
 }

@@ -132,7 +132,7 @@ fn encode(module: &[u8], wasi: bool) -> Result<Vec<u8>, String> {
             true => encoder.adapter(WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, adapter),
             false => Ok(encoder),
         })
-        .and_then(|mut encoder| encoder.encode())
+        .and_then(|encoder| encoder.encode())
         .map_err(|error| {
             format!("it cannot be converted to a component; build it with the SDK or wit-bindgen: {error:#}")
         })

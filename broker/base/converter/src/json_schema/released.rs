@@ -3,7 +3,8 @@
 //!
 //! One part of the result is whether the automaton of a pattern fits a size, which only its libraries can say. So
 //! `Cargo.toml` names their exact versions, and a test in `tests/it/patterns.rs` has the largest patterns that the
-//! releases accept.
+//! releases accept. `jsonschema-regex` must also stay at 0.61, because later versions translate more patterns, such as
+//! `[^]` and `\0`.
 
 use std::collections::HashMap;
 

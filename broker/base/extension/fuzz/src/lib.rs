@@ -36,8 +36,7 @@ pub fn answer(bytes: &[u8]) -> [bool; 7] {
     if let Some(verdicts) = &json {
         judged(verdicts, expected);
     }
-    let indexes: Vec<u32> =
-        rest.chunks_exact(4).map(|four| u32::from_le_bytes(four.try_into().expect("four"))).collect();
+    let indexes: Vec<u32> = rest.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
     let kept = check_verdicts(&Verdicts::Keep(indexes.clone()), expected, &LIMITS).is_ok();
     assert_eq!(kept, indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (*index as usize) < expected));
     let partitions: Vec<_> = indexes.iter().copied().map(PartitionIndex).collect();

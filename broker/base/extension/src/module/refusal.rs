@@ -22,7 +22,7 @@ pub enum ModuleLoadError {
     },
     /// The program contains no interpreter. Stored scripts have their own.
     #[error(
-        "this binary has no interpreter for new scripts, because its build lacked Node.js 18 or newer with npm, or npm failed; \
+        "this binary has no interpreter for new scripts, because its build lacked Node.js 26 or newer with npm, or npm failed; \
          install both and build the binary again, or upload a built module"
     )]
     NoInterpreter,

@@ -88,7 +88,7 @@ pub fn scan<'a>(bytes: &'a [u8], visit: &mut (impl FnMut(Member<'a>) + ?Sized)) 
     let mut cursor = Cursor::new(bytes)?;
     cursor.peek();
     let start = cursor.at;
-    if !cursor.take_list([b'{', b'}'], |cursor| cursor.member().map(&mut *visit))? {
+    if !cursor.take_list(*b"{}", |cursor| cursor.member().map(&mut *visit))? {
         cursor.at = value_end(cursor.text, cursor.at, JSON_DEPTH_MAX)?;
     }
     let json = &cursor.text[start..cursor.at];
@@ -192,7 +192,7 @@ impl<'a> Cursor<'a> {
         &mut self,
         mut read: impl FnMut(&mut Self, &str) -> Result<(), E>,
     ) -> Result<bool, E> {
-        self.take_list([b'{', b'}'], |cursor| {
+        self.take_list(*b"{}", |cursor| {
             let (raw_name, has_escapes) = cursor.name()?;
             read(cursor, &if has_escapes { unescape(raw_name) } else { raw_name.into() })
         })
@@ -203,7 +203,7 @@ impl<'a> Cursor<'a> {
     /// # Errors
     /// The first one of the text or of `read`.
     pub fn take_array<E: From<JsonError>>(&mut self, read: impl FnMut(&mut Self) -> Result<(), E>) -> Result<bool, E> {
-        self.take_list([b'[', b']'], read)
+        self.take_list(*b"[]", read)
     }
 
     /// Checks that only space is left.

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
 
 use levada_log::{File, is_out_of_space};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// redb makes its file a multiple of this size.
 const PAGE_BYTES: u64 = 4096;
@@ -20,30 +20,33 @@ impl fmt::Debug for FileBackend {
 }
 
 impl StorageBackend for FileBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         // A power cut during a resize can leave a part of a page, which no commit uses. redb would reject the whole
         // file.
         let len = self.0.len()?;
         Ok(if len > PAGE_BYTES { len - len % PAGE_BYTES } else { len })
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        if self.0.read_at(out, offset)? < out.len() { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        if self.0.read_at(out, offset)? < out.len() {
+            return Err(io::Error::from(ErrorKind::UnexpectedEof).into());
+        }
+        Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.0.sync_data().map_err(|error| match is_out_of_space(&error) {
             // It is not known what a failed sync lost, so it must not look like a write that found no space.
-            true => io::Error::other(format!("the sync failed: {error}")),
-            false => error,
+            true => io::Error::other(format!("the sync failed: {error}")).into(),
+            false => error.into(),
         })
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_at(&[IoSlice::new(data)], offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_at(&[IoSlice::new(data)], offset)?)
     }
 }

@@ -81,11 +81,11 @@ pub(super) async fn run(mut runner: Runner) -> anyhow::Result<ExitCode> {
                     _ = interrupt.recv() => Err(anyhow!(CANCELLED)),
                 };
                 if let Err(error) = confirmed {
-                    failure::report(&error);
+                    _ = failure::report(&error);
                     continue;
                 }
                 if let Err(error) = runner.run(&text, async { _ = interrupt.recv().await }).await {
-                    failure::report(&error);
+                    _ = failure::report(&error);
                 }
             }
         }

@@ -47,7 +47,7 @@ pub(crate) fn interpreter_or_assert_rejection() -> Option<&'static [u8]> {
         let file = folder.path().join("all.js");
         write_file(&file, "filter({ keep: () => true })");
         let error = server.levada(&["module", "push", "all", &file.display().to_string()]).failed(1);
-        assert!(error.contains("Node.js 18"), "{error}");
+        assert!(error.contains("Node.js 26"), "{error}");
     }
     levada_dashboard::INTERPRETER
 }

@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-/// The oldest version of Node.js that the build tools support.
-const NODE_VERSION_MIN: u32 = 18;
-const INSTALL_HINT: &str =
-    "install Node.js 18 or newer with npm (on Debian and Ubuntu: sudo apt-get install nodejs npm)";
+/// The oldest version of Node.js that the build supports.
+const NODE_VERSION_MIN: u32 = 26;
+const INSTALL_HINT: &str = "install Node.js 26 or newer with npm, from https://nodejs.org";
 /// The folders that the build reads. It may also read all files that are directly in the package.
 const SOURCE_FOLDERS: [&str; 2] = ["examples", "src"];
 /// The last lines of a failed command that are shown.

@@ -40,20 +40,20 @@ impl Machine {
 }
 
 #[test]
-fn without_node_18_or_npm_the_warning_names_what_to_install() {
+fn without_node_26_or_npm_the_warning_names_what_to_install() {
     for (tools, version, cause) in [
         (&[][..], "", "cannot run node"),
-        (&["node", "npm"], "v16.20.2\n", "v16.20.2 is too old"),
-        (&["node"], "v18.20.4\n", "cannot run npm"),
+        (&["node", "npm"], "v24.11.1\n", "v24.11.1 is too old"),
+        (&["node"], "v26.15.1\n", "cannot run npm"),
     ] {
         let warning = Machine::new(tools, version).build().expect_err("it cannot be built");
-        assert!(warning.contains(cause) && warning.contains("install Node.js 18 or newer with npm"), "{warning}");
+        assert!(warning.contains(cause) && warning.contains("install Node.js 26 or newer with npm"), "{warning}");
     }
 }
 
 #[test]
 fn a_build_follows_the_sources_and_installs_only_for_a_new_lock_file() {
-    let machine = Machine::new(&["node", "npm"], "v18.0.0\n");
+    let machine = Machine::new(&["node", "npm"], "v26.0.0\n");
     let warning = machine.build().expect_err("there are no sources");
     assert!(warning.contains("`npm run build` failed") && warning.contains("src"), "{warning}");
     machine.write("web/src/index.html", "");

@@ -51,7 +51,7 @@ async fn files_are_compressed_on_request_and_not_sent_again_for_their_etag() {
 async fn without_a_dashboard_a_plain_page_says_how_to_get_it() {
     let harness = Harness::start(|_| {}).await;
     let page = String::from_utf8(harness.get("/").await.expect(200).body.to_vec()).expect("text");
-    assert!(page.contains("Live records") && page.contains("Install Node.js 18"), "{page}");
+    assert!(page.contains("Live records") && page.contains("Install Node.js 26"), "{page}");
     assert!(!page.contains("<script>") && !page.contains("<style>"), "the policy forbids them");
     let links: Vec<_> = page.split('"').filter(|part| part.starts_with('/')).collect();
     assert!(links.contains(&"/plain.js"), "{links:?}");

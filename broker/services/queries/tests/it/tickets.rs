@@ -1,6 +1,8 @@
 //! The named queries of tickets in a cluster, and in time. Not here: their routes and frames (the tests of
 //! `levada-http`).
 
+#![expect(clippy::result_large_err, reason = "the helpers return the error of the service")]
+
 mod live;
 mod moves;
 mod neighbours;

@@ -67,7 +67,7 @@ impl Configured {
         }
         let trips = &self.host.0.trips;
         if value.contains("flaky")
-            && trips.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok()
+            && trips.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok()
         {
             return Err(stopped(StopCause::Trap, "it trapped this time"));
         }

@@ -201,7 +201,7 @@ fn a_rebalance_under_faults_loses_nothing_and_ends() {
 
 /// Notes the partition, offset and value of each acknowledged record.
 async fn write(cluster: &Cluster, acknowledged: &mut Vec<(u32, (u64, String))>) {
-    for number in 0_usize.. {
+    for number in 0..usize::MAX {
         pass(Duration::from_millis(200)).await;
         let running = cluster.running();
         let Some(node) = running.get(number % running.len().max(1)) else { continue };

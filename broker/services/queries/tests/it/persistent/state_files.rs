@@ -239,16 +239,16 @@ impl Run {
                 3 => damaged.clone_from(earlier),
                 // The disk has lost writes that it had synced.
                 4 => {
-                    let pages = damaged.chunks_exact_mut(PAGE_BYTES).zip(earlier.chunks_exact(PAGE_BYTES));
+                    let pages = damaged.as_chunks_mut::<PAGE_BYTES>().0.iter_mut().zip(earlier.as_chunks().0);
                     for (page, old) in pages {
                         if self.dice.falls(20) {
-                            page.copy_from_slice(old);
+                            *page = *old;
                         }
                     }
                 }
                 // Most pages are read only after the start.
                 _ => {
-                    for page in damaged.chunks_exact_mut(PAGE_BYTES).skip(2) {
+                    for page in damaged.as_chunks_mut::<PAGE_BYTES>().0.iter_mut().skip(2) {
                         if self.dice.falls(10) {
                             page[self.dice.below(PAGE_BYTES)] ^= 1 << self.dice.below(8);
                         }

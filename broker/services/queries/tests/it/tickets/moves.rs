@@ -95,7 +95,7 @@ impl Writer {
 
     /// Moves cards between teams, and never returns.
     async fn move_cards(&self) {
-        for round in 0.. {
+        for round in 0..u32::MAX {
             let card = 1 + round % LAST_RETURNING_CARD;
             self.set_team(card, 8).await;
             self.set_note(card, MARKER, round).await;
@@ -250,7 +250,7 @@ fn while_cards_are_reassigned(former: FormerPerson) {
         let (writer, node) = Writer::start(&cluster, true).await;
         writer.assign(0, former).await;
         let writes = async {
-            for round in 1.. {
+            for round in 1..u32::MAX {
                 writer.assign(round, former).await;
                 pass(Duration::from_millis(u64::from(1 + round % 5))).await;
             }

@@ -239,7 +239,7 @@ pub(super) const fn with_arrays(roles: Roles) -> Roles {
 
 /// The role that PostgreSQL gives to a literal beside a value with these roles.
 pub(super) fn narrowest(roles: Roles) -> Roles {
-    roles & roles.wrapping_neg()
+    roles.isolate_lowest_one()
 }
 
 pub(super) fn role_if(has_role: bool, role: Roles) -> Roles {
