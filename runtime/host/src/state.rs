@@ -158,7 +158,7 @@ impl State {
 
     /// Adds a text of one or more lines. Lines beyond the limit are counted as dropped.
     pub(crate) fn log(&mut self, level: LogLevel, text: &str) {
-        for line in text.strip_suffix('\n').unwrap_or(text).split('\n') {
+        for line in text.trim_suffix('\n').split('\n') {
             match self.has_full_log() {
                 true => self.lines.dropped += 1,
                 false => self.lines.lines.push((level, line.to_owned())),

@@ -43,7 +43,7 @@ impl ValueUse {
 
     fn misplaces(self, value: &Value<'_>) -> bool {
         let Value::Json(json) = value else { return Interval::of_value(value).is_some_and(Interval::overlaps_months) };
-        let Some(text) = json.strip_prefix('"').and_then(|json| json.strip_suffix('"')) else { return false };
+        let Some(text) = json.strip_circumfix('"', '"') else { return false };
         match self {
             Self::Order => number_in(value, text).is_none(),
             Self::JoinKey => number_in(value, text).is_some_and(|number| {

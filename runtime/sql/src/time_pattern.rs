@@ -369,7 +369,7 @@ impl<'a> Reader<'a> {
         self.rest = self.rest.strip_prefix(['+', '-'])?;
         let mut seconds = self.number(1..=2, 0).filter(|hours| *hours <= 18)? * 3_600;
         for unit in [60, 1] {
-            let mut part = Reader { rest: self.rest.strip_prefix(':').unwrap_or(self.rest), ..Reader::default() };
+            let mut part = Reader { rest: self.rest.trim_prefix(':'), ..Reader::default() };
             let Some(number @ ..60) = part.number(2..=2, 0) else { break };
             seconds += number * unit;
             self.rest = part.rest;

@@ -12,7 +12,6 @@ mod scalars;
 pub use execute::parse_execute;
 
 use std::borrow::Cow;
-use std::convert::Infallible;
 use std::fmt;
 
 use bytes::Bytes;
@@ -184,7 +183,7 @@ impl ReadError {
     fn wrong_type(cursor: &Cursor<'_>, expected: &'static str) -> Self {
         struct Expected(&'static str);
         impl Visitor<'_> for Expected {
-            type Value = Infallible;
+            type Value = !;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(self.0)
             }

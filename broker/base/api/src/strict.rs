@@ -38,7 +38,7 @@ fn problem_of(body: &[u8], path: &serde_path_to_error::Path, error: &serde_json:
     let mut pointer = pointer(path);
     let detail = detail_of(error);
     // serde reports a repetition after it has left the field.
-    if let Some(name) = detail.strip_prefix("duplicate field `").and_then(|rest| rest.strip_suffix('`')) {
+    if let Some(name) = detail.strip_circumfix("duplicate field `", '`') {
         pointer = format!("{pointer}/{}", pointer_token(&echo(name)));
     }
     Problem::new(ErrorCode::InvalidField, format!("{}: {detail}", shown(&pointer))).at(pointer, detail)

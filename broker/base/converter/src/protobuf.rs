@@ -164,7 +164,7 @@ impl Protobuf {
 
     pub(crate) fn find_message(&self, name: &str) -> Result<Message, Mismatch> {
         let own = self.types.own();
-        let id = self.types.ids.get(name.strip_prefix('.').unwrap_or(name));
+        let id = self.types.ids.get(name.trim_prefix('.'));
         if let Some(id) = id.filter(|id| own.get(**id).is_some_and(|message| !message.is_map_entry)) {
             return Ok(Message(*id as u32));
         }

@@ -87,8 +87,8 @@ impl InputError {
 
     /// Adds the bytes of the value, without the line break after them.
     pub(crate) fn about(self, text: &[u8]) -> Self {
-        let text = text.strip_suffix(b"\n").unwrap_or(text);
-        Self { text: text.strip_suffix(b"\r").unwrap_or(text).to_vec(), ..self }
+        let text = text.trim_suffix(b"\n");
+        Self { text: text.trim_suffix(b"\r").to_vec(), ..self }
     }
 
     pub(crate) fn with(mut self, remedy: Remedy) -> Self {

@@ -132,7 +132,7 @@ fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<Vec<u8>> {
         Some(b'5'..) => b"19",
         _ => b"20",
     };
-    Ok([century, time.strip_suffix(b"Z").unwrap_or(&time)].concat())
+    Ok([century, time.trim_suffix(b"Z")].concat())
 }
 
 fn read_kind_of_name(reader: BERReader<'_, '_>) -> ASN1Result<u64> {

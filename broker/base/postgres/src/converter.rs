@@ -76,7 +76,7 @@ impl Converter {
     /// If the line does not fit the table's columns.
     pub fn copied(&mut self, line: &[u8]) -> Result<Row<'_>, PostgresError> {
         self.begin();
-        let line = line.strip_suffix(b"\n").unwrap_or(line);
+        let line = line.trim_suffix(b"\n");
         // Most lines have no escape, and one check of UTF-8 is faster than one for each field.
         let line = str::from_utf8(line).map_err(|_| PostgresError::protocol("a row is not UTF-8"))?;
         let has_escapes = memchr::memchr(b'\\', line.as_bytes()).is_some();

@@ -149,7 +149,7 @@ fn take_quoted(rest: &mut &str, out: &mut String) -> Option<()> {
 
 /// Whether it is a number of JSON.
 fn is_number(text: &[u8]) -> bool {
-    let whole = text.strip_prefix(b"-").unwrap_or(text);
+    let whole = text.trim_prefix(b"-");
     let mut rest = if let [b'0', rest @ ..] = whole { Some(rest) } else { after_digits(whole) };
     if let Some([b'.', fraction @ ..]) = rest {
         rest = after_digits(fraction);
@@ -180,7 +180,7 @@ fn write_early_date(date: &str, out: &mut Vec<u8>) -> Option<()> {
 /// RFC 3339 has no form for `infinity`, for years before Christ, and for those after 9999.
 fn write_timestamp(text: &str, out: &mut Vec<u8>) {
     let start = out.len();
-    let plain = text.strip_suffix("+00").unwrap_or(text).as_bytes();
+    let plain = text.trim_suffix("+00").as_bytes();
     if plain.get(10) != Some(&b' ') || !plain.last().is_some_and(u8::is_ascii_digit) {
         return json::write_string(text, out);
     }

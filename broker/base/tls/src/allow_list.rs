@@ -186,7 +186,7 @@ impl FromStr for AllowEntry {
             }
             _ => (text, None),
         };
-        let hosts = match hosts.strip_prefix('[').and_then(|hosts| hosts.strip_suffix(']')) {
+        let hosts = match hosts.strip_circumfix('[', ']') {
             Some(inner) => Network::parse(inner).map(Hosts::Network),
             None if hosts == "public" => Some(Hosts::Public),
             None if is_name(hosts) => Some(Hosts::Name(hosts.to_ascii_lowercase())),

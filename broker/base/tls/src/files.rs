@@ -103,7 +103,7 @@ pub fn write_private_file(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder = path.parent().filter(|folder| !folder.is_empty()).unwrap_or(Path::new("."));
     let temporary = path.with_added_extension("new");
     fs::create_dir_all(folder)?;
     // A file that a crash has left may have other permissions. If it cannot be removed, the next step fails.

@@ -62,7 +62,7 @@ impl Proposer {
     }
 
     /// Sends a proposal to each leader, again and again. `possible` says at every await whether one may have it.
-    async fn submit(&self, proposal: &Proposal, possible: &mut bool) -> std::convert::Infallible {
+    async fn submit(&self, proposal: &Proposal, possible: &mut bool) -> ! {
         let options = &self.member.options;
         loop {
             let leader = self.leader().await;

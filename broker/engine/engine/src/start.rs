@@ -73,7 +73,7 @@ pub(crate) fn leave_clean_marker(storage: &dyn Storage, data_dir: &Path) -> Resu
 pub(crate) fn create_dir(storage: &dyn Storage, path: &Path) -> Result<(), StorageError> {
     storage.create_dir(path).map_err(StorageError::at("create", path))?;
     match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => sync_dir(storage, parent),
+        Some(parent) if !parent.is_empty() => sync_dir(storage, parent),
         _ => sync_dir(storage, Path::new(".")),
     }
 }

@@ -143,7 +143,7 @@ pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Print
     });
     let style = RecordStyle::Value(template.unwrap_or_else(|| Template::of_value(key_separator.as_deref())));
     // The module can also have the spelling of the HTTP interface.
-    let module = command.filter.as_deref().map(|filter| filter.strip_prefix("module:").unwrap_or(filter));
+    let module = command.filter.as_deref().map(|filter| filter.trim_prefix("module:"));
     let config = command.filter_config.as_deref().map_or("{}", RawValue::get);
     let filtered = module.map(|module| client.with_filter(module, config));
     let options = ReadOptions { topics, from, until, partition, follow, max, style, group };

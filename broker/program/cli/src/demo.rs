@@ -120,7 +120,7 @@ async fn replay(
     lines: &[&str],
     position: &mut Option<FeedPosition>,
     pace: Duration,
-) -> anyhow::Result<std::convert::Infallible> {
+) -> anyhow::Result<!> {
     let mut next = match *position {
         Some(position) => position,
         None => start(client, lines).await?,

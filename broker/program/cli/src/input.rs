@@ -3,7 +3,6 @@
 
 mod records;
 
-use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -78,7 +77,7 @@ pub(crate) fn time(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a separator. `\t` is a tab.
-pub(crate) fn separator(text: &str) -> Result<Bytes, Infallible> {
+pub(crate) fn separator(text: &str) -> Result<Bytes, !> {
     Ok(Bytes::from(text.replace("\\t", "\t")))
 }
 

@@ -81,7 +81,7 @@ fn segments_at(path: &Path) -> io::Result<Vec<SegmentFile>> {
         find_segments(path, &mut found)?;
         return Ok(found);
     }
-    let dir = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = path.parent().filter(|parent| !parent.is_empty()).unwrap_or(Path::new("."));
     let named = segment_files(dir)?.into_iter().find(|segment| segment.path.file_name() == path.file_name());
     let (base_offset, end) = named.map_or((None, None), |segment| (segment.base_offset, segment.end));
     Ok(vec![SegmentFile { path: path.to_owned(), base_offset, end }])

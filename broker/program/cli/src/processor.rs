@@ -219,7 +219,7 @@ async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> an
 /// Adds the options of a dry run to a definition. The rest of the JSON text is unchanged.
 fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) -> Result<String, String> {
     let object: Box<RawValue> = parse_json(definition).map_err(|error| error.to_string())?;
-    let fields = object.get().strip_prefix('{').and_then(|fields| fields.strip_suffix('}'));
+    let fields = object.get().strip_circumfix('{', '}');
     let fields = fields.ok_or("expected a JSON object")?;
     let mut text = format!("{{\"from\":{}", json!(command.from));
     text.extend(command.max.map(|max| format!(",\"max_records\":{max}")));

@@ -169,8 +169,7 @@ fn read_admin_token(path: &Path) -> Result<Token, Usage> {
 
 /// Parses `--admin-group`. It also accepts the form of `levada grant`, `group:NAME`.
 fn parse_admin_group(name: &str) -> Result<Subject, Usage> {
-    Subject::group(name.strip_prefix("group:").unwrap_or(name))
-        .map_err(|error| Usage(format!("--admin-group: {error}")))
+    Subject::group(name.trim_prefix("group:")).map_err(|error| Usage(format!("--admin-group: {error}")))
 }
 
 /// Starts the node; with the limits of modules, it runs modules.

@@ -156,7 +156,7 @@ fn macos_setting(name: &str) -> Option<u64> {
 
 /// The bytes of a line `NAME: N kB` in a file of `/proc`.
 fn size_field(text: &str, name: &str) -> Option<usize> {
-    let kib = text.lines().find_map(|line| line.strip_prefix(name)?.strip_suffix("kB"))?;
+    let kib = text.lines().find_map(|line| line.strip_circumfix(name, "kB"))?;
     kib.trim().parse::<usize>().ok()?.checked_mul(1024)
 }
 

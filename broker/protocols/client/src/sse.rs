@@ -54,7 +54,7 @@ impl SseParser {
             return self.dispatch();
         }
         let (field, value) = text.split_once(':').unwrap_or((text, ""));
-        let value = value.strip_prefix(' ').unwrap_or(value);
+        let value = value.trim_prefix(' ');
         match field {
             "event" => value.clone_into(&mut self.name),
             "data" => match &mut self.data {

@@ -17,7 +17,6 @@ pub(crate) use gate::{Client, Gate};
 pub(crate) use permits::{ConnectionPermit, Permits};
 pub(crate) use service::{HttpService, note_route};
 
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
@@ -278,7 +277,7 @@ impl Acceptor {
         info: &ConnectionInfo,
         activity: &Activity,
         busy: Busy,
-    ) -> Result<hyper::Response<ResponseBody>, Infallible> {
+    ) -> Result<hyper::Response<ResponseBody>, !> {
         let response = if info.node_key.is_some() || request.uri().path().starts_with(peers::PATH_PREFIX) {
             // This future is large, and the connections of clients should not reserve its memory.
             let response = Box::pin(self.respond_to_peer(request, info, activity)).await;
@@ -376,9 +375,9 @@ mod tests {
             let count = Arc::clone(&count);
             let endless = stream::repeat_with(move || {
                 count.fetch_add(PIECE.len(), Ordering::Relaxed);
-                Ok::<_, Infallible>(Bytes::from_static(PIECE))
+                Ok::<_, !>(Bytes::from_static(PIECE))
             });
-            async move { Ok::<_, Infallible>(hyper::Response::new(Body::from_stream(endless))) }
+            async move { Ok::<_, !>(hyper::Response::new(Body::from_stream(endless))) }
         });
         let (near, mut far) = duplex(1 << 10);
         far.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.expect("it fits into the buffer");

@@ -332,7 +332,7 @@ const PATH_PARAMETERS: [(&str, &str, Option<&str>); 9] = [
 /// also gets the 404 of the path's last parameter, unless it has its own.
 fn complete_path(path: &str, operation: &mut Value) {
     let mut not_found = None;
-    let names = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+    let names = path.split('/').filter_map(|segment| segment.strip_circumfix('{', '}'));
     for (index, name) in names.enumerate() {
         let usual = PATH_PARAMETERS.into_iter().find(|(usual, ..)| *usual == name);
         not_found = usual.and_then(|(.., not_found)| not_found);

@@ -128,7 +128,7 @@ impl Visitor {
 }
 
 impl<S: Sync> FromRequestParts<S> for Visitor {
-    type Rejection = std::convert::Infallible;
+    type Rejection = !;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
         Ok(parts.extensions.remove().expect("the gate adds it for this path"))
@@ -136,7 +136,7 @@ impl<S: Sync> FromRequestParts<S> for Visitor {
 }
 
 impl<S: Sync> FromRequestParts<S> for Origin {
-    type Rejection = std::convert::Infallible;
+    type Rejection = !;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Self::Rejection> {
         let visitor = Visitor::from_request_parts(parts, state).await?;

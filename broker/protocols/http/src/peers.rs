@@ -9,7 +9,6 @@ mod endpoint;
 pub(crate) use client::HttpPeers;
 pub(crate) use endpoint::{PeerCaller, PeerEndpoint, reject};
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -32,9 +31,9 @@ struct MessageBody(std::vec::IntoIter<Bytes>);
 
 impl http_body::Body for MessageBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         Poll::Ready(self.0.next().map(|chunk| Ok(Frame::data(chunk))))
     }
 

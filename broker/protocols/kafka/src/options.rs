@@ -66,7 +66,7 @@ impl FromStr for AdvertisedAddress {
     fn from_str(text: &str) -> Result<Self, InvalidAddress> {
         let (host, port) = text.rsplit_once(':').ok_or(InvalidAddress)?;
         let port = port.parse().ok().filter(|port| *port != 0).ok_or(InvalidAddress)?;
-        let (host, is_valid) = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        let (host, is_valid) = match host.strip_circumfix('[', ']') {
             Some(ip) => (ip, ip.parse().is_ok_and(|ip: Ipv6Addr| !ip.is_unspecified())),
             None => (host, host != "0.0.0.0" && host.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))),
         };

@@ -69,7 +69,7 @@ pub fn plain_password(message: &[u8]) -> Result<&str, SaslError> {
 /// When it is no such message.
 pub fn bearer_token(message: &[u8]) -> Result<&str, SaslError> {
     let (_, rest) = split_header(text(message)?)?;
-    let pairs = rest.strip_prefix('\x01').and_then(|rest| rest.strip_suffix("\x01\x01")).unwrap_or_default();
+    let pairs = rest.strip_circumfix('\x01', "\x01\x01").unwrap_or_default();
     match pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth=")?.split_once(' ')) {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => Ok(token.trim_start_matches(' ')),
         _ => Err(SaslError::Malformed("auth=Bearer TOKEN, between bytes of the value 1")),

@@ -77,7 +77,7 @@ impl Signature {
     pub(crate) fn key(&self, secret: &Secret) -> Result<hmac::Key, InletError> {
         let text = secret.expose();
         let Some(encoding) = self.secret_encoding else { return Ok(hmac::Key::new(self.algorithm, text.as_bytes())) };
-        match decode(encoding, text.strip_prefix("whsec_").unwrap_or(text)) {
+        match decode(encoding, text.trim_prefix("whsec_")) {
             Some(key) if !key.is_empty() => Ok(hmac::Key::new(self.algorithm, &key)),
             _ => Err(InletError::field(
                 "/secret",

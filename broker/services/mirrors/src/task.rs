@@ -20,7 +20,6 @@ mod tables;
 mod watch;
 mod writer;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,7 +110,7 @@ impl Task {
     }
 
     /// `copies` is the number of requested copies that it serves.
-    async fn attempt(&mut self, copies: u64) -> Result<Infallible, Halt> {
+    async fn attempt(&mut self, copies: u64) -> Result<!, Halt> {
         let Self { context, progress, attempts, .. } = self;
         attempts.note_requests(copies);
         let opened = match Writer::open(context, progress).await {
@@ -160,7 +159,7 @@ async fn copy_and_follow(
     attempts: &mut AttemptHistory,
     last: LastCommit,
     copies: u64,
-) -> Result<Infallible, Halt> {
+) -> Result<!, Halt> {
     let publication = catalog.publication(&[]).await?;
     let server = catalog.connection().await.server_state().await?;
     let slot = catalog.take_slot(&context.database.slot).await?;

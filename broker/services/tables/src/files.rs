@@ -36,7 +36,7 @@ pub(crate) fn metadata_path(commit: &TableCommit) -> String {
 
 /// The name that a row has for the path of a metadata file.
 pub(crate) fn metadata_name(path: &str) -> &str {
-    path.strip_prefix(METADATA).unwrap_or(path)
+    path.trim_prefix(METADATA)
 }
 
 /// Runs computing apart from the threads of requests, and so that they can pass it.

@@ -1,7 +1,6 @@
 //! One lane of a sender: it receives as many records as it may deliver. Not here: the rules for that number (`pace`),
 //! and what happens to each record (`delivery`).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +51,7 @@ impl Intake {
         &mut self,
         context: &Arc<DeliveryContext>,
         mut on_receive: impl FnMut(),
-    ) -> Result<Infallible, Stop> {
+    ) -> Result<!, Stop> {
         loop {
             let room = self.wait_for_room(context).await;
             check_owner(&context.engine, &context.queue, &context.webhook).map_err(Stop::Error)?;

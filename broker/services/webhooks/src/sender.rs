@@ -2,7 +2,6 @@
 //! after a stop.
 //! Not here: the receives of a lane (`intake`).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -103,7 +102,7 @@ impl Senders {
 
 impl Sender<'_> {
     #[expect(clippy::disallowed_methods, reason = "it is a backoff")]
-    async fn run(&mut self) -> Infallible {
+    async fn run(&mut self) -> ! {
         loop {
             if let Err(Stop::Error(reason)) = self.run_until_stop().await {
                 let mut status = self.status.lock();
@@ -115,7 +114,7 @@ impl Sender<'_> {
         }
     }
 
-    async fn run_until_stop(&mut self) -> Result<Infallible, Stop> {
+    async fn run_until_stop(&mut self) -> Result<!, Stop> {
         check_owner(&self.node.engine, self.queue, &self.webhook).map_err(Stop::Error)?;
         let queue = self.node.engine.queues().describe(&Principal::broker(), self.queue).await?;
         // The queue was deleted while the webhook was created, and another one has its name.

@@ -234,11 +234,11 @@ fn is_authority(authority: &str) -> bool {
     if port.starts_with('+') || !port.parse::<u16>().is_ok_and(|port| port > 0) {
         return false;
     }
-    if let Some(address) = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+    if let Some(address) = host.strip_circumfix('[', ']') {
         return address.parse::<Ipv6Addr>().is_ok();
     }
     // A URL whose host ends with a number has an IPv4 address, and one with `xn--` has Punycode.
-    let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+    let host = host.trim_suffix('.').to_ascii_lowercase();
     let last = host.rsplit('.').next().unwrap_or_default();
     if last.starts_with("0x") || last.bytes().all(|byte| byte.is_ascii_digit()) {
         return host.parse::<Ipv4Addr>().is_ok();

@@ -141,7 +141,7 @@ pub fn address(node: u32) -> String {
 
 /// The node that has an address.
 fn node_at(address: &str) -> Option<u32> {
-    address.strip_prefix("node-")?.strip_suffix(":8080")?.parse().ok()
+    address.strip_circumfix("node-", ":8080")?.parse().ok()
 }
 
 impl<N: OpenNode> Network<N> {

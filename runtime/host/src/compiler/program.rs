@@ -87,7 +87,7 @@ fn limit(limits: TaskLimits, priority: CompilerPriority) -> io::Result<()> {
 fn data_bytes_max() -> Option<u64> {
     let of_task: u64 = std::env::var(MEMORY_VARIABLE).ok()?.parse().ok()?;
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix("kB"))?;
+    let kib = status.lines().find_map(|line| line.strip_circumfix("VmData:", "kB"))?;
     Some(kib.trim().parse::<u64>().ok()? * 1024 + of_task)
 }
 

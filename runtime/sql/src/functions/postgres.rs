@@ -151,7 +151,7 @@ enum Wanted {
 
 /// The text of a `uuid` as PostgreSQL writes it.
 pub(crate) fn uuid_text(text: &str) -> Result<String, Failure> {
-    let text = text.strip_prefix('{').and_then(|inner| inner.strip_suffix('}')).unwrap_or(text);
+    let text = text.strip_circumfix('{', '}').unwrap_or(text);
     let mut digits = text.replace('-', "").to_ascii_lowercase();
     if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(Failure::Invalid("expected a uuid of 32 hexadecimal digits"));

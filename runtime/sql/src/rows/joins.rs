@@ -104,7 +104,7 @@ impl RowJoin {
     /// Writes the joined row for the JSON rows of the sides. It omits the columns of a side that is absent.
     pub fn write(left: Option<&[u8]>, right: Option<&[u8]>, out: &mut Vec<u8>) {
         let [left, right] = [left, right]
-            .map(|row| row.and_then(|row| row.trim_ascii().strip_prefix(b"{")?.strip_suffix(b"}")).unwrap_or_default());
+            .map(|row| row.and_then(|row| row.trim_ascii().strip_circumfix(b"{", b"}")).unwrap_or_default());
         out.push(b'{');
         out.extend_from_slice(left);
         if !left.is_empty() && !right.is_empty() {

@@ -73,7 +73,7 @@ fn steps_of(path: &Expr) -> Option<Vec<&str>> {
         ExprKind::Cast { value, to: Type::Array(_) } => steps_of(value),
         ExprKind::Array(elements) => elements.iter().map(string_of).collect(),
         ExprKind::String(text) => {
-            let list = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
+            let list = text.trim().strip_circumfix('{', '}')?.trim();
             let steps: Vec<_> = list.split_terminator(',').map(str::trim).collect();
             steps.iter().all(|step| is_plain(step)).then_some(steps)
         }

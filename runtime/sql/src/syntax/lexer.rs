@@ -205,7 +205,7 @@ fn next(rest: &str, first: char) -> (Option<TokenKind>, usize) {
         '$' if digits(&rest[1..]) > 0 => {
             (TokenKind::Invalid("parameters have no numbers: write ? for each value"), 1 + digits(&rest[1..]))
         }
-        _ if digits(rest.strip_prefix('.').unwrap_or(rest)) > 0 => number(rest),
+        _ if digits(rest.trim_prefix('.')) > 0 => number(rest),
         _ if begins_word(first) => (TokenKind::Word, word_length(rest)),
         _ => match SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
             Some(&"==") => (TokenKind::Invalid("there is no operator ==: write ="), 2),

@@ -109,7 +109,7 @@ fn is_email(text: &str) -> bool {
 }
 
 fn is_mail_domain(text: &str) -> bool {
-    let Some(address) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) else {
+    let Some(address) = text.strip_circumfix('[', ']') else {
         return is_hostname(text);
     };
     match address.split_once(':') {

@@ -312,8 +312,7 @@ impl<'a> Encoder<'a> {
             let parts = nanos.map(|nanos| (nanos.div_euclid(second), nanos.rem_euclid(second)));
             (parts, TIMESTAMP_SECONDS, "a time such as \"2026-01-31T12:00:00Z\" or in seconds, in the years 1 to 9999")
         } else {
-            let number =
-                Some(text.strip_suffix('s').unwrap_or(&text)).filter(|text| parse_float::<f64>(text).is_some());
+            let number = Some(text.trim_suffix('s')).filter(|text| parse_float::<f64>(text).is_some());
             let length = number.and_then(|number| TimeReading::of(number, Counting::Written(TimeUnit::Seconds)).ok());
             let nanos = length.and_then(|length| length.certain().ok()).map(ExactTime::nanoseconds);
             let parts = nanos.map(|nanos| (nanos / second, nanos % second));
@@ -426,7 +425,7 @@ fn check_members(message: &MessageType, members: &[(&Field, &str)]) -> Result<()
 /// Protobuf's own JSON writes large numbers as strings.
 #[inline]
 fn unquoted(json: &str) -> &str {
-    json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(json)
+    json.strip_circumfix('"', '"').unwrap_or(json)
 }
 
 #[inline]

@@ -178,5 +178,5 @@ fn name_of(name: &str, is_extension: bool) -> String {
 
 /// The parser writes each number in one way, except that a whole number may have a fraction.
 fn number(token: &str) -> &str {
-    token.strip_suffix(".0").unwrap_or(token)
+    token.trim_suffix(".0")
 }

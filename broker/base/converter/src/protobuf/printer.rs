@@ -322,7 +322,7 @@ impl<'a> Node<'a> {
     /// A name with dots.
     fn path(self, field: &str) -> Result<&'a str, InvalidSchema> {
         let path = self.text(field);
-        let is_valid = path.strip_prefix('.').unwrap_or(path).split('.').all(is_identifier);
+        let is_valid = path.trim_prefix('.').split('.').all(is_identifier);
         if is_valid { Ok(path) } else { Err(wrong(field, path)) }
     }
 

@@ -86,7 +86,7 @@ fn is_json(sample: &[u8]) -> bool {
 
 /// Excel reads the delimiter from a first line like `sep=;`.
 fn declared_delimiter(sample: &[u8]) -> Option<u8> {
-    match sample.strip_prefix(b"\"").unwrap_or(sample) {
+    match sample.trim_prefix(b"\"") {
         [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n' | b'"', ..] => Some(*delimiter),
         _ => None,
     }

@@ -1,8 +1,6 @@
 //! The work to compile a regular expression that ignores case. The compiler visits each character of a class, and
 //! cannot be interrupted: `(?i)[\s\S]` takes about 50 ms. So this estimates the work from the syntax, before it begins.
 
-use std::convert::Infallible;
-
 use regex_syntax::ast::{self, Ast, ClassPerlKind, ClassSetItem, Flag, Flags, Visitor};
 
 use crate::limits::PATTERN_LARGE_CLASSES_MAX;
@@ -40,9 +38,9 @@ pub fn folded_chars(pattern: &str) -> usize {
 
 impl Visitor for Classes {
     type Output = usize;
-    type Err = Infallible;
+    type Err = !;
 
-    fn visit_pre(&mut self, tree: &Ast) -> Result<(), Infallible> {
+    fn visit_pre(&mut self, tree: &Ast) -> Result<(), !> {
         match tree {
             Ast::Flags(set) => self.ignores_case |= ignores_case(&set.flags),
             Ast::Group(group) => self.ignores_case |= group.flags().is_some_and(ignores_case),
@@ -52,7 +50,7 @@ impl Visitor for Classes {
         Ok(())
     }
 
-    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), !> {
         self.chars += match item {
             ClassSetItem::Range(range) => range.end.c as usize - range.start.c as usize,
             ClassSetItem::Unicode(_) => ALL_CHARS,
@@ -66,7 +64,7 @@ impl Visitor for Classes {
         Ok(())
     }
 
-    fn finish(self) -> Result<usize, Infallible> {
+    fn finish(self) -> Result<usize, !> {
         Ok(if self.ignores_case { self.chars } else { 0 })
     }
 }

@@ -123,7 +123,7 @@ pub fn elements(array: &str) -> impl Iterator<Item = &str> {
 /// The text of a valid string; none for other JSON.
 #[inline]
 pub fn string(json: &str) -> Option<Cow<'_, str>> {
-    let raw = json.strip_prefix('"')?.strip_suffix('"')?;
+    let raw = json.strip_circumfix('"', '"')?;
     Some(if plain_length(raw.as_bytes()) < raw.len() { unescape(raw) } else { raw.into() })
 }
 

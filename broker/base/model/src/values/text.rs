@@ -11,7 +11,7 @@ pub trait Unmarked {
 
 impl Unmarked for str {
     fn unmarked(&self) -> &Self {
-        self.strip_prefix(BYTE_ORDER_MARK).unwrap_or(self)
+        self.trim_prefix(BYTE_ORDER_MARK)
     }
 }
 

@@ -226,7 +226,7 @@ fn read_iso(pieces: &Pieces<'_>) -> Result<i128, TimeCause> {
 
 /// `/Date(1767225605000)/`, as Windows PowerShell writes a time in JSON. An offset after the number does not change it.
 fn read_dotnet(text: &str) -> Option<i128> {
-    let inner = text.strip_prefix("/Date(")?.strip_suffix(")/")?;
+    let inner = text.strip_circumfix("/Date(", ")/")?;
     let end = inner.rfind(['+', '-']).filter(|sign| *sign > 0).unwrap_or(inner.len());
     inner[..end].parse::<i64>().ok().map(|ms| i128::from(ms) * NS_PER_MS)
 }

@@ -194,10 +194,10 @@ impl Node {
         let topic = TopicId(Uuid::from_u128(7));
         let index = PartitionIndex(0);
         let path = directory.partition_dir(topic, index);
-        let dirs: Vec<_> = path.ancestors().filter(|dir| !dir.as_os_str().is_empty()).collect();
+        let dirs: Vec<_> = path.ancestors().filter(|dir| !dir.is_empty()).collect();
         for dir in dirs.into_iter().rev() {
             disk.create_dir(dir).expect("the disk works");
-            disk.sync_dir(dir.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new(".")))
+            disk.sync_dir(dir.parent().filter(|dir| !dir.is_empty()).unwrap_or(Path::new(".")))
                 .expect("the disk works");
         }
         directory.open_journal(1 << 20, false, Box::new(|| true)).expect("it opens");

@@ -40,7 +40,7 @@ pub(super) fn only_word(text: &str) -> Result<&str, String> {
     match (lines.next(), lines.count()) {
         (None, _) => Err("it is empty".to_owned()),
         (Some(line), 0) => {
-            let unquoted = QUOTES.iter().find_map(|(open, close)| line.strip_prefix(*open)?.strip_suffix(*close));
+            let unquoted = QUOTES.iter().find_map(|(open, close)| line.strip_circumfix(*open, *close));
             Ok(unquoted.unwrap_or(line).trim_matches(is_invisible))
         }
         (Some(_), more) => Err(format!("it has {} lines; expected one line with only the secret", more + 1)),

@@ -230,6 +230,6 @@ fn result_text(result: &RedriveResult) -> String {
 }
 
 fn rate(text: &str) -> Result<NonZeroU32, String> {
-    let number = text.strip_suffix("/s").unwrap_or(text);
+    let number = text.trim_suffix("/s");
     number.parse().map_err(|_| "expected a whole number from 1, like 50/s".to_owned())
 }

@@ -195,7 +195,7 @@ fn evaluate(expression: &str, all: &[Limit]) -> u64 {
             };
         }
     }
-    if let Some(inner) = expression.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
+    if let Some(inner) = expression.strip_circumfix('(', ')') {
         return evaluate(inner, all);
     }
     match all.iter().find(|limit| limit.name == expression) {

@@ -126,7 +126,7 @@ fn is_level(text: &str) -> bool {
 }
 
 fn check_target(target: &str) -> Result<(), String> {
-    let crates = LOCK_FILE.lines().filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
+    let crates = LOCK_FILE.lines().filter_map(|line| line.strip_circumfix("name = \"", '"'));
     let crates: Vec<_> =
         crates.map(|name| if name == "levada-cli" { "levada" } else { name }.replace('-', "_")).collect();
     let known =

@@ -199,7 +199,7 @@ impl HeadRules {
     /// port.
     fn allows_host(&self, named: &Authority, local: IpAddr) -> bool {
         let host = named.host();
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let bare = host.strip_circumfix('[', ']').unwrap_or(host);
         if host.eq_ignore_ascii_case("localhost") {
             return true;
         }
@@ -296,7 +296,7 @@ fn is_same_origin(origin: &HeaderValue, host: &Authority) -> bool {
     // Behind a proxy that ends TLS the page has https and this server has http.
     [("http://", ":80"), ("https://", ":443")].into_iter().any(|(scheme, default_port)| {
         let Some(origin_host) = origin.strip_prefix(scheme) else { return false };
-        let origin_host = origin_host.strip_suffix(default_port).unwrap_or(origin_host);
+        let origin_host = origin_host.trim_suffix(default_port);
         let host = host.as_str().strip_suffix(default_port).unwrap_or(host.as_str());
         origin_host.eq_ignore_ascii_case(host)
     })

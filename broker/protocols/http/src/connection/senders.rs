@@ -40,7 +40,7 @@ impl Sender {
 }
 
 fn written_topic(path: &str) -> Option<TopicName> {
-    let segments: Vec<&str> = path.strip_prefix("/kafka").unwrap_or(path).split('/').skip(1).collect();
+    let segments: Vec<&str> = path.trim_prefix("/kafka").split('/').skip(1).collect();
     match segments[..] {
         ["v1", "topics", topic, "records" | "values" | "raw"]
         | ["topics", topic]

@@ -1,7 +1,6 @@
 //! What happens with every request around its route: its id, the gate, CORS, panics, problems in place of bare
 //! error statuses, headers of every response, metrics and the access log.
 
-use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -49,7 +48,7 @@ const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
 /// requests are not watched, because watching takes a lock that all connections share.
 const LOGIN_END_PATIENCE: Duration = Duration::from_millis(400);
 
-type Inner = BoxCloneSyncService<Request, Response, Infallible>;
+type Inner = BoxCloneSyncService<Request, Response, !>;
 
 /// The whole service, as connections call it.
 pub(crate) struct HttpService {
@@ -272,7 +271,7 @@ fn not_found(path: &str) -> Problem {
 /// Notes the route's template for the metrics, which are counted outside of the router.
 pub(crate) fn note_route(
     mut route: Route,
-) -> impl Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone {
+) -> impl Service<Request, Response = Response, Error = !, Future: Send> + Clone {
     service_fn(move |request: Request| {
         let template = request.extensions().get::<MatchedPath>().cloned();
         route.call(request).map_ok(|mut response| {

@@ -80,7 +80,7 @@ impl Writer {
         for block in numbers.chunks(BLOCK_NUMBERS) {
             let least = block.iter().min().copied().unwrap_or_default();
             let widest = block.iter().map(|number| number - least).max().unwrap_or_default();
-            let width = (u64::BITS - widest.leading_zeros()).max(least_width);
+            let width = widest.bit_width().max(least_width);
             self.number(least);
             self.bytes.push(width as u8);
             let mut bits = 0_u128;

@@ -411,7 +411,6 @@ fn damaged(Damaged(detail): Damaged) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::future::pending;
     use std::io::Write;
 
@@ -426,7 +425,7 @@ mod tests {
 
     /// A request whose client sends this many bytes and then stops.
     fn unfinished(bytes: usize) -> Request {
-        let come = stream::iter([Ok::<_, Infallible>(Bytes::from(vec![b' '; bytes]))]);
+        let come = stream::iter([Ok::<_, !>(Bytes::from(vec![b' '; bytes]))]);
         Request::new(Body::from_stream(come.chain(stream::pending())))
     }
 
@@ -478,7 +477,7 @@ mod tests {
         let bytes = stream::iter(0..50).then(|_| async {
             // Less than the wait for the next piece.
             let _ = timeout(Duration::from_millis(30), pending::<()>()).await;
-            Ok::<_, Infallible>(Bytes::from_static(b" "))
+            Ok::<_, !>(Bytes::from_static(b" "))
         });
         let read = whole(Request::new(Body::from_stream(bytes)), limits, &all).await;
         assert_eq!(code(Some(read)), Some(ErrorCode::RequestTimeout));

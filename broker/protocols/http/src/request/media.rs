@@ -1,7 +1,6 @@
 //! Media types of bodies and responses (RFC 9110 §8.3, §12.5.1).
 
 use std::borrow::Cow;
-use std::convert::Infallible;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::response::{IntoResponse, Response};
@@ -77,7 +76,7 @@ pub(crate) fn accepts(headers: &HeaderMap, offered: &[&'static str]) -> Result<&
 /// is empty, unless its handler takes [`AcceptsJson`].
 pub(crate) fn require_json(
     mut route: Route,
-) -> impl Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone {
+) -> impl Service<Request, Response = Response, Error = !, Future: Send> + Clone {
     service_fn(move |request: Request| {
         if request.method() != Method::DELETE
             && let Err(problem) = accepts(request.headers(), &[JSON])

@@ -9,7 +9,6 @@ mod sampler;
 pub(crate) use sampler::take_samples;
 
 use std::cmp::Reverse;
-use std::convert::Infallible;
 use std::iter::{once, successors};
 
 use axum::body::Body;
@@ -118,7 +117,7 @@ fn list(state: AppState, after: i64) -> Body {
     let samples = successors(state.samples.after(after), move |last| state.samples.after(last.time));
     let items = samples.enumerate().flat_map(|(index, sample)| [(index > 0).then(|| ",".into()), Some(sample.json)]);
     let pieces = once(Bytes::from("{\"samples\":[")).chain(items.flatten()).chain(once("]}\n".into()));
-    Body::from_stream(stream::iter(pieces.map(Ok::<_, Infallible>)))
+    Body::from_stream(stream::iter(pieces.map(Ok::<_, !>)))
 }
 
 fn events(state: AppState, engine: Engine, who: Principal, after: i64) -> Body {
@@ -142,5 +141,5 @@ fn events(state: AppState, engine: Engine, who: Principal, after: i64) -> Body {
         })
     });
     let first = stream::iter([Bytes::from(format!("retry: {RETRY_MS}\n\n"))]);
-    Body::from_stream(first.chain(events).map(Ok::<_, Infallible>))
+    Body::from_stream(first.chain(events).map(Ok::<_, !>))
 }

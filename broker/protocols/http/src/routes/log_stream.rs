@@ -1,6 +1,5 @@
 //! The log of a module or of a processor as an event stream without an end. Not here: how its lines are read.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -66,7 +65,7 @@ pub(super) async fn respond<R: LogReader>(state: AppState, throttle: Throttle, r
         }
     });
     let events = stream::iter([Bytes::from(R::GREETING)]).chain(events);
-    Ok(throttle.count_response(streamed(Body::from_stream(events.map(Ok::<_, Infallible>)), EVENT_STREAM)))
+    Ok(throttle.count_response(streamed(Body::from_stream(events.map(Ok::<_, !>)), EVENT_STREAM)))
 }
 
 /// Reads `from=` and `limit=` of a request for one page.

@@ -41,8 +41,7 @@ impl Viewer {
             while !is_reached(self) {
                 let piece = self.response.chunk().await.expect("a piece").expect("the stream does not end");
                 self.text.push_str(std::str::from_utf8(&piece).expect("ASCII"));
-                let data =
-                    self.text.split_inclusive('\n').filter_map(|line| line.strip_prefix("data: ")?.strip_suffix('\n'));
+                let data = self.text.split_inclusive('\n').filter_map(|line| line.strip_circumfix("data: ", '\n'));
                 self.samples = data.map(|json| serde_json::from_str(json).expect("JSON")).collect();
             }
         });

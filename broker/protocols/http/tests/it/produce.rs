@@ -28,7 +28,7 @@ pub(crate) async fn produce(harness: &Harness, topic: &str, body: impl Into<reqw
 
 /// A body without a Content-Length.
 pub(crate) fn chunked(text: impl Into<String>) -> reqwest::Body {
-    reqwest::Body::wrap_stream(futures_util::stream::iter([Ok::<_, std::convert::Infallible>(text.into())]))
+    reqwest::Body::wrap_stream(futures_util::stream::iter([Ok::<_, !>(text.into())]))
 }
 
 /// Stores values, which are JSON texts.

@@ -4,7 +4,6 @@
 //! Not here: giving way to the application (`watch`), and the changes of the other tables up to the snapshot
 //! (`follow`).
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use levada_model::{Offset, Timestamp, ordered};
@@ -325,7 +324,7 @@ impl Pass {
 }
 
 #[expect(clippy::disallowed_methods, reason = "an interval")]
-async fn keep_alive(connection: &mut Connection) -> Result<Infallible, Halt> {
+async fn keep_alive(connection: &mut Connection) -> Result<!, Halt> {
     loop {
         sleep(PING_INTERVAL).await;
         connection.query("SELECT").await?;

@@ -1,7 +1,6 @@
 //! Follows a mirror's stream, and commits between the database's transactions. Not here: the records (`changes`).
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use levada_model::Timestamp;
@@ -107,7 +106,7 @@ impl<'a> Follower<'a> {
         if self.changes.tables.is_changed { self.settle().await } else { self.store_declarations().await }
     }
 
-    pub(super) async fn run(&mut self) -> Result<Infallible, Halt> {
+    pub(super) async fn run(&mut self) -> Result<!, Halt> {
         loop {
             let backlog = backlog_after(&self.messages);
             while let Some(message) = self.messages.pop_front() {

@@ -2,7 +2,6 @@
 //! (`follow`).
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -98,7 +97,7 @@ impl Stream {
 
     /// Keeps the stream open while its reader waits for the storage.
     #[expect(clippy::disallowed_methods, reason = "an interval")]
-    pub(super) async fn send_heartbeats(&self) -> Result<Infallible, Halt> {
+    pub(super) async fn send_heartbeats(&self) -> Result<!, Halt> {
         loop {
             sleep(HEARTBEAT_INTERVAL).await;
             self.send_status(true).await?;

@@ -2,7 +2,6 @@
 //! protects the database. A failure of its connection ends the attempt and so the stream, for which a server's shutdown
 //! would wait.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,11 +28,7 @@ const HELD_UP_MAX: Duration = Duration::from_secs(10);
 const FLUSH_WAIT: Duration = Duration::from_millis(600);
 const FLUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
 
-pub(super) async fn run(
-    context: MirrorContext,
-    progress: Arc<Progress>,
-    catalog: Arc<Catalog>,
-) -> Result<Infallible, Halt> {
+pub(super) async fn run(context: MirrorContext, progress: Arc<Progress>, catalog: Arc<Catalog>) -> Result<!, Halt> {
     tokio::select! {
         biased;
         ended = give_way(&progress, &catalog) => ended,
@@ -67,7 +62,7 @@ async fn holds_too_much(context: &MirrorContext, progress: &Progress, catalog: &
 }
 
 #[expect(clippy::disallowed_methods, reason = "the database does not notify")]
-async fn repeat_checks(context: &MirrorContext, progress: &Progress, catalog: &Catalog) -> Result<Infallible, Halt> {
+async fn repeat_checks(context: &MirrorContext, progress: &Progress, catalog: &Catalog) -> Result<!, Halt> {
     loop {
         if holds_too_much(context, progress, catalog).await? && progress.held_up_time() > HELD_UP_MAX {
             return Err(Halt::wait("the storage or a quota is too slow for the database's changes"));
@@ -77,7 +72,7 @@ async fn repeat_checks(context: &MirrorContext, progress: &Progress, catalog: &C
     }
 }
 
-async fn ask_positions(context: &MirrorContext, progress: &Progress, catalog: &Catalog) -> Result<Infallible, Halt> {
+async fn ask_positions(context: &MirrorContext, progress: &Progress, catalog: &Catalog) -> Result<!, Halt> {
     let mut last_snapshot = None;
     let mut position = Lsn::default();
     loop {
@@ -111,7 +106,7 @@ async fn committed_position(catalog: &Catalog) -> Result<Lsn, Halt> {
 
 /// Ends a copy for which a statement waits. Else all later statements on that table would wait behind that one.
 #[expect(clippy::disallowed_methods, reason = "the database does not notify")]
-async fn give_way(progress: &Progress, catalog: &Catalog) -> Result<Infallible, Halt> {
+async fn give_way(progress: &Progress, catalog: &Catalog) -> Result<!, Halt> {
     let mut blockers_read_at = Instant::now();
     let mut is_blocked = false;
     let mut waited_for_since = None;

@@ -111,7 +111,7 @@ impl ViewTask {
         end
     }
 
-    async fn write_versions(&mut self) -> Result<std::convert::Infallible, Halt> {
+    async fn write_versions(&mut self) -> Result<!, Halt> {
         let plan = self.plan.clone();
         let engine = self.processors.engine.clone();
         let mut versions = self.open().await?;

@@ -45,7 +45,7 @@ impl HeldStorage {
     /// files.
     fn split<'a>(&'a self, path: &'a Path) -> (BorrowedFd<'a>, &'a Path) {
         match (&self.held, path.strip_prefix(&self.path)) {
-            (Some(held), Ok(rest)) if rest.as_os_str().is_empty() => (CWD, held),
+            (Some(held), Ok(rest)) if rest.is_empty() => (CWD, held),
             (Some(_), Ok(rest)) => (self.directory.as_fd(), rest),
             _ => (CWD, path),
         }

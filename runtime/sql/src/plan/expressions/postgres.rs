@@ -255,7 +255,7 @@ fn element_as(value: Expr, to: &Type) -> Expr {
 /// The elements of PostgreSQL's text for an array of one dimension, such as `{a, "b c", NULL}`.
 /// `literal` has that text.
 pub(super) fn parse_array(text: &str, literal: &Expr) -> Option<Vec<Expr>> {
-    let mut rest = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
+    let mut rest = text.trim().strip_circumfix('{', '}')?.trim();
     let mut elements = Vec::new();
     while !rest.is_empty() {
         if !elements.is_empty() {

@@ -44,7 +44,7 @@ pub(super) fn subject_parameter(params: &mut Params, name: &'static str) -> Resu
 /// The field `groups`, whose names need no prefix.
 pub(super) fn groups(names: &[String]) -> Result<BTreeSet<Subject>, Problem> {
     let groups = names.iter().enumerate().map(|(index, name)| {
-        let group = Subject::group(name.strip_prefix("group:").unwrap_or(name));
+        let group = Subject::group(name.trim_prefix("group:"));
         group.map_err(|error| invalid_field(format!("/groups/{index}"), error.to_string()))
     });
     groups.collect()

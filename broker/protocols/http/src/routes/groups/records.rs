@@ -98,7 +98,7 @@ async fn fetch(
     let cursor = encode_group(&fetched.cursor);
     let rest = Rest { resets: fetched.resets, cursor, membership: fetched.membership.describe() };
     let rest = serde_json::to_string(&rest).expect("it is plain data");
-    let members = rest.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).expect("it is an object");
+    let members = rest.strip_circumfix('{', '}').expect("it is an object");
     Ok(throttle.count_response(group_json(fetched.parts, form, members)?))
 }
 

@@ -70,7 +70,7 @@ pub(super) async fn produce(
     let first = if has_length { Some(Ok(upload.until_stored().await?)) } else { None };
     let lines = stream::unfold(upload, |mut upload| async move {
         let lines = upload.step().await?;
-        Some((Ok::<_, std::convert::Infallible>(lines), upload))
+        Some((Ok::<_, !>(lines), upload))
     });
     Ok(streamed(Body::from_stream(stream::iter(first).chain(lines)), NDJSON))
 }

@@ -5,7 +5,6 @@
 //! nothing for `--write-timeout-ms`, or may not read any more. While a quota is used up, it sends only heartbeats.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -60,7 +59,7 @@ pub(super) fn response(
     });
     let events = stream::unfold(stream, |mut stream| async move {
         let events = stream.next_events().await?;
-        Some((Ok::<_, Infallible>(events), stream))
+        Some((Ok::<_, !>(events), stream))
     });
     streamed(Body::from_stream(events), EVENT_STREAM)
 }

@@ -2,7 +2,6 @@
 //! whole response.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -280,9 +279,9 @@ struct Frames {
 
 impl http_body::Body for Frames {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         let next = self.frames.pop_front();
         self.left -= next.as_ref().map_or(0, |frame| frame.len() as u64);
         Poll::Ready(next.map(|frame| Ok(Frame::data(frame))))

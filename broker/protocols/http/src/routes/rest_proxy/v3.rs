@@ -9,7 +9,6 @@
 mod object;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -200,7 +199,7 @@ pub(super) async fn produce_stream(
     let lines = stream::iter(first).chain(others).map(move |results| {
         let refusals = results.iter().filter_map(|result| result.as_ref().err());
         state.note_rejections(&topic, refusals.map(|refusal| &refusal.problem).collect());
-        Ok::<_, Infallible>(write_lines(results))
+        Ok::<_, !>(write_lines(results))
     });
     Ok(streamed(Body::from_stream(lines), JSON))
 }

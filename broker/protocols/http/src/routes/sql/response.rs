@@ -3,7 +3,6 @@
 //! The next chunk is taken when the connection has accepted the last one, so a client that reads slowly only slows its
 //! query.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -48,7 +47,7 @@ pub(super) fn stream(output: QueryOutput, framing: Framing, heartbeat: Duration)
         if writer.has_ended {
             return None;
         }
-        Some((Ok::<_, Infallible>(writer.next_piece().await), writer))
+        Some((Ok::<_, !>(writer.next_piece().await), writer))
     });
     let media = match framing {
         Framing::Ndjson => NDJSON,

@@ -1,6 +1,5 @@
 //! `application/x-ndjson`, in requests and responses.
 
-use std::convert::Infallible;
 use std::io::Write;
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ pub(super) fn lines(body: &[u8]) -> Vec<Value> {
 
 /// A body that is sent in pieces.
 pub(super) fn body(mut pieces: mpsc::Receiver<Bytes>) -> reqwest::Body {
-    reqwest::Body::wrap_stream(stream::poll_fn(move |cx| pieces.poll_recv(cx).map(|p| p.map(Ok::<_, Infallible>))))
+    reqwest::Body::wrap_stream(stream::poll_fn(move |cx| pieces.poll_recv(cx).map(|p| p.map(Ok::<_, !>))))
 }
 
 /// Reads the lines of a response as they arrive.

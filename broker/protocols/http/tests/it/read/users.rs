@@ -1,7 +1,6 @@
 //! Users who lose their access or reach a quota, and their streams: what the tests of long connections add to
 //! [`Secured`].
 
-use std::convert::Infallible;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -163,9 +162,8 @@ impl Secured {
     pub(crate) async fn upload(&self, user: &User, first: &str) -> (mpsc::UnboundedSender<String>, Lines) {
         let (sender, mut pieces) = mpsc::unbounded_channel();
         sender.send(first.to_owned()).expect("it is open");
-        let pieces = stream::poll_fn(move |cx| {
-            pieces.poll_recv(cx).map(|piece| piece.map(Bytes::from).map(Ok::<_, Infallible>))
-        });
+        let pieces =
+            stream::poll_fn(move |cx| pieces.poll_recv(cx).map(|piece| piece.map(Bytes::from).map(Ok::<_, !>)));
         let request = self.request_as(&user.token, Method::POST, "/v1/topics/t/records");
         let request = request.header("content-type", "application/x-ndjson").body(reqwest::Body::wrap_stream(pieces));
         (sender, self.lines(request).await)

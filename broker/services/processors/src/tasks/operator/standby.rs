@@ -3,7 +3,6 @@
 //!
 //! No error of a standby reaches its processor. While it waits, it keeps no engine alive.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -80,7 +79,7 @@ impl Standby {
         }
     }
 
-    async fn follow(&mut self) -> Result<Infallible, Halt> {
+    async fn follow(&mut self) -> Result<!, Halt> {
         self.log.refresh().await?;
         self.log.check_available().map_err(|error| Halt::Backoff(error.to_string()))?;
         if self.store.standby_at.lock().is_none() && self.is_log_short().await {

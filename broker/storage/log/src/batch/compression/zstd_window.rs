@@ -30,7 +30,7 @@ pub(super) fn allowed_log(stream: &[u8]) -> u32 {
         }
         _ => {
             let content_bytes = zstd::zstd_safe::get_frame_content_size(stream).ok().flatten().unwrap_or(0);
-            u64::BITS - content_bytes.saturating_sub(1).leading_zeros()
+            content_bytes.saturating_sub(1).bit_width()
         }
     };
     needed.clamp(limits::ZSTD_WINDOW_LOG_MAX, limits::BATCH_WINDOW_LOG_MAX)
