@@ -75,6 +75,8 @@ fn take(frame: &mut Bytes, length: usize) -> Result<Bytes, PeerRejection> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn message() -> PeerMessage {
@@ -94,7 +96,7 @@ mod tests {
         let cut = (0..frame.len()).map(|length| frame[..length].to_vec());
         let others = [[&frame[..], b"x"].concat(), vec![0; 4], vec![255; 64], vec![0, 0, 0, 1, 255, 255, 255, 255]];
         for bad in cut.chain(others) {
-            assert!(matches!(PeerMessage::decode(bad.clone().into()), Err(PeerRejection::Malformed(_))), "{bad:?}");
+            assert_matches!(PeerMessage::decode(bad.clone().into()), Err(PeerRejection::Malformed(_)), "{bad:?}");
         }
     }
 }

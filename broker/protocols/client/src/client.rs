@@ -379,6 +379,8 @@ fn setup_error(error: &reqwest::Error, options: ClientOptions<'_>) -> ClientErro
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::{Client, ClientOptions};
     use crate::ClientError;
     use reqwest::Method;
@@ -409,7 +411,7 @@ mod tests {
     fn a_file_without_certificates_is_rejected() {
         for text in ["", "no certificate", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"] {
             let error = Client::with_authorities("https://localhost", text.as_bytes()).expect_err(text);
-            assert!(matches!(error, ClientError::Authorities { .. }), "{error}");
+            assert_matches!(error, ClientError::Authorities { .. }, "{error}");
         }
     }
 
@@ -420,7 +422,7 @@ mod tests {
         let url = request.build().expect("it is complete").url().to_string();
         assert_eq!(url, "http://127.0.0.1:1/base/v1/topics/a%2Fb%20%3F%23%C3%BC");
         for name in ["", ".", ".."] {
-            assert!(matches!(client.request(Method::GET, &["v1", name]), Err(ClientError::Name { .. })));
+            assert_matches!(client.request(Method::GET, &["v1", name]), Err(ClientError::Name { .. }));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Whole engines with a mirror, in simulated time. No address is allowed, so the mirror never has a connection. Not
 //! here: all that needs a database (the folder `tests/postgres`).
 
+use std::assert_matches;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,7 +139,7 @@ fn a_table_refuses_other_writers_and_harmful_changes_until_its_mirror_is_deleted
         let (_cluster, node) = start(1).await;
         let orders = name("orders");
         let produced = node.produce(&me(), &orders, request(vec![record("k", "{}")])).await;
-        assert!(matches!(produced, Err(ProduceError::Mirrored(_))), "{produced:?}");
+        assert_matches!(produced, Err(ProduceError::Mirrored(_)));
         let records = vec![ExecuteRecord { topic: orders.clone(), record: record("k", "{}") }];
         let executed = node.execute_transaction(&me(), ExecuteRequest { records, ..ExecuteRequest::default() }).await;
         assert!(executed.is_err_and(|error| format!("{error:?}").contains("Mirrored")));
@@ -151,7 +152,7 @@ fn a_table_refuses_other_writers_and_harmful_changes_until_its_mirror_is_deleted
             node.truncate_topic(&me(), &orders, vec![(p(0), Offset(0))]).await.map(drop),
             node.delete_topic(&me(), &orders).await,
         ] {
-            assert!(matches!(refused, Err(TopicError::Mirrored(_))), "{refused:?}");
+            assert_matches!(refused, Err(TopicError::Mirrored(_)));
         }
         node.alter("min.compaction.lag.ms", json!(120_000)).await.expect("it is harmless");
         node.sql("CREATE TABLE drafts (id STRING PRIMARY KEY, total INT)").await.expect("it is valid");
@@ -238,7 +239,7 @@ fn a_mirror_waits_while_its_owner_may_not_write_and_only_its_team_sees_it() {
         node.change(AccessChange::Grant(ada, alter)).await;
         node.mirrors.get(&who, &shop()).await.expect("she may describe it");
         let paused = node.mirrors.pause(&who, &shop()).await;
-        assert!(matches!(paused, Err(MirrorError::Denied(_))), "she may not alter its table: {paused:?}");
+        assert_matches!(paused, Err(MirrorError::Denied(_)), "she may not alter its table: {paused:?}");
     });
 }
 
@@ -259,7 +260,7 @@ fn any_node_pauses_and_resumes_a_mirror_and_another_node_takes_it_over() {
         let paused = other.mirrors.pause(&me(), &shop()).await.expect("it exists").status;
         assert_eq!((paused.state, paused.findings.len()), (MirrorState::Paused, 1));
         transactions.begin(producer).await.expect_err("a pause fences the producer");
-        assert!(matches!(other.mirrors.copy(&me(), &shop()).await, Err(MirrorError::Conflict(_))));
+        assert_matches!(other.mirrors.copy(&me(), &shop()).await, Err(MirrorError::Conflict(_)));
         assert_ne!(other.mirrors.resume(&me(), &shop()).await.expect("it exists").status.state, MirrorState::Paused);
         other.mirrors.copy(&me(), &shop()).await.expect("it runs");
         assert_eq!(other.mirror().copies, 1);

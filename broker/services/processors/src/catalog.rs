@@ -148,13 +148,15 @@ impl Dependency<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn a_view_has_the_text_that_earlier_releases_read() {
         let text = StoredView::text_of(vec!["a".to_owned()], "CREATE VIEW \"v\"");
         assert_eq!(text, r#"{"reads":["a"],"statement":"CREATE VIEW \"v\"","is_view":true}"#);
-        assert!(matches!(CatalogEntry::parse(&text), CatalogEntry::View(_)));
+        assert_matches!(CatalogEntry::parse(&text), CatalogEntry::View(_));
     }
 
     #[test]

@@ -133,6 +133,8 @@ fn sources(document: &ProcessorDocument, errors: &mut Errors) -> Vec<SourceSpec>
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use levada_metadata::{OnError, StateImage, StateLayout, Then};
     use levada_model::{TopicId, TopicName};
     use serde_json::{Value, json};
@@ -187,7 +189,7 @@ mod tests {
         assert_eq!((spec.timestamp.as_deref(), spec.guarantee), (Some("/at"), Guarantee::AtLeastOnce));
         let dead = TopicName::new("dead").expect("a name");
         assert_eq!(spec.on_error, OnError { attempts: 3, then: Then::DeadLetter(Some(dead)) });
-        assert!(matches!(&spec.steps[1], ProcessorStep::Transform { config, .. } if config == "{}"));
+        assert_matches!(&spec.steps[1], ProcessorStep::Transform { config, .. } if config == "{}");
         assert_eq!((spec.has_sql(), spec.document.as_str()), (false, text));
     }
 

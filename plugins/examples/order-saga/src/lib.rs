@@ -66,6 +66,8 @@ levada_plugin::export!(OrderSaga: stateful);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use levada_plugin::Fault;
     use levada_plugin::testing::{TestKey, TestOutput, TestRecord};
 
@@ -107,6 +109,6 @@ mod tests {
     #[test]
     fn another_source_fails() {
         let failed = TestKey::new(&MODULE, "a17").try_record("refunds", &at(10));
-        assert!(matches!(failed, Err(Fault::Failed(reason)) if reason.contains("refunds")));
+        assert_matches!(failed, Err(Fault::Failed(reason)) if reason.contains("refunds"));
     }
 }

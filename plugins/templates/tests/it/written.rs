@@ -1,5 +1,6 @@
 //! The files of a written project.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -130,12 +131,9 @@ fn existing_files_are_not_overwritten() {
     let errors = ["", "own.txt", "own.txt/below"].map(|path| {
         write_project(&dir.path().join(path), "m", World::Transform, Language::Rust).expect_err("rejected")
     });
-    assert!(
-        matches!(
-            errors,
-            [WriteProjectError::Occupied(_), WriteProjectError::Occupied(_), WriteProjectError::Io { .. }]
-        ),
-        "{errors:?}"
+    assert_matches!(
+        errors,
+        [WriteProjectError::Occupied(_), WriteProjectError::Occupied(_), WriteProjectError::Io { .. }]
     );
     assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 1);
 }

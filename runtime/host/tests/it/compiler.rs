@@ -1,5 +1,6 @@
 //! Tests of the compiler as a process of its own.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
@@ -98,7 +99,7 @@ fn an_invalid_module_is_rejected_with_the_reason() {
     // Two `nop`s instead of the constant, which the check of sizes does not detect.
     wasm[at..at + 2].fill(1);
     let refusal = compiling().compile(wasm).err().expect("rejected");
-    assert!(matches!(&refusal, ModuleLoadError::Invalid { detail } if detail.contains("type mismatch")), "{refusal}");
+    assert_matches!(&refusal, ModuleLoadError::Invalid { detail } if detail.contains("type mismatch"), "{refusal}");
 }
 
 /// The compiler's time grows with the square of the number of loops.
@@ -116,7 +117,7 @@ fn a_module_that_needs_too_much_memory_to_compile_is_rejected() {
     let items = "(table 10 funcref) (type $t (func))".to_owned();
     let calls = "(call_indirect (type $t) (local.get 0))".repeat(20_000);
     let refusal = refusal_under(&Guest { items, ..Guest::transform(&calls) }, "ulimit -d 65536");
-    assert!(matches!(&refusal, ModuleLoadError::Invalid { detail } if detail.contains("signal")), "{refusal}");
+    assert_matches!(&refusal, ModuleLoadError::Invalid { detail } if detail.contains("signal"), "{refusal}");
 }
 
 #[test]
@@ -156,18 +157,15 @@ fn a_crash_of_the_compiler_is_the_modules_error_and_any_other_end_is_the_hosts()
     let wasm = Guest::new().build();
     for limit in ["ABRT", "SEGV"] {
         let ended = with("/bin/sh", &["-c", &format!("kill -{limit} $$")]).compile(&wasm).err();
-        assert!(
-            matches!(&ended, Some(ModuleLoadError::Invalid { detail }) if detail.contains("bytes of memory")),
-            "{ended:?}"
-        );
+        assert_matches!(&ended, Some(ModuleLoadError::Invalid { detail }) if detail.contains("bytes of memory"));
     }
     // An operator, a system that is short of memory, a pipe that breaks.
     for other in ["kill -TERM $$", "kill -KILL $$", "exit 1"] {
         let ended = with("/bin/sh", &["-c", other]).compile(&wasm).err().expect("rejected");
-        assert!(matches!(ended, ModuleLoadError::Host { .. }), "{other}: {ended}");
+        assert_matches!(ended, ModuleLoadError::Host { .. }, "{other}: {ended}");
     }
     let absent = with("/nonexistent/compiler", &[]).compile(&wasm).err().expect("rejected");
-    assert!(matches!(absent, ModuleLoadError::Host { .. }), "{absent}");
+    assert_matches!(absent, ModuleLoadError::Host { .. }, "{absent}");
     // Its output is checked: here it returns a core module instead of a component, and a component instead of machine
     // code.
     let other = Bench::new();
@@ -175,7 +173,7 @@ fn a_crash_of_the_compiler_is_the_modules_error_and_any_other_end_is_the_hosts()
     let kept = other.directory.path().join("compiled").join(digest.hex()).join("component.wasm");
     for wasm in [wasm, fs::read(kept).expect("it is kept")] {
         let wrong = with("/bin/sh", &["-c", "tail -c +2"]).compile(&wasm).err().expect("rejected");
-        assert!(matches!(wrong, ModuleLoadError::Host { .. }), "{wrong}");
+        assert_matches!(wrong, ModuleLoadError::Host { .. }, "{wrong}");
     }
 }
 
@@ -200,10 +198,10 @@ fn an_endless_schema_check_is_stopped_and_its_result_is_cached() {
     for _ in 0..100 {
         // The result of the first check is cached.
         let error = module.transform("{}").err();
-        assert!(matches!(&error, Some(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. })), "{error:?}");
+        assert_matches!(&error, Some(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. }));
     }
     let good = bench.module(with_schema(r#"{"required":["a"]}"#));
     assert!(good.transform(r#"{"a":1}"#).is_ok());
     let error = good.transform("{}").err();
-    assert!(matches!(&error, Some(ModuleConfigError::Schema { detail }) if detail.contains("a")), "{error:?}");
+    assert_matches!(&error, Some(ModuleConfigError::Schema { detail }) if detail.contains("a"));
 }

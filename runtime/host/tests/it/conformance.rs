@@ -1,5 +1,6 @@
 //! Runs the broker's conformance suites with modules, and compares modules with native implementations.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -76,8 +77,8 @@ fn verdicts_of_the_module_are_decoded() {
     let changed = EmittedRecord { key, value, ..EmittedRecord::default() };
     assert_eq!(each[0], Verdict::Emit(vec![changed]));
     assert_eq!(each[1], Verdict::Drop);
-    assert!(matches!(&each[2], Verdict::Emit(records) if records.len() == 2), "{:?}", each[2]);
-    assert!(matches!(&each[3], Verdict::Reject(reason) if reason.starts_with("not what was agreed")));
+    assert_matches!(&each[2], Verdict::Emit(records) if records.len() == 2);
+    assert_matches!(&each[3], Verdict::Reject(reason) if reason.starts_with("not what was agreed"));
 }
 
 #[test]
@@ -101,7 +102,7 @@ fn a_partitioner_module_returns_the_same_partitions_as_native_code() {
     let long = vec![b'k'; 1 << 20];
     let many = vec![KeyRecord { timestamp: Timestamp(1), key: Some(&long), value: None, headers: &[] }; 17];
     let answer = keys.place_each(&Keys { records: &many, ..call }, 37).and_then(WithExceptions::into_result);
-    assert!(matches!(answer, Err(ModuleCallError::TooLarge { .. })), "{answer:?}");
+    assert_matches!(answer, Err(ModuleCallError::TooLarge { .. }));
     assert_eq!(module.stats().fallbacks, 0);
 }
 
@@ -111,9 +112,9 @@ fn a_config_is_checked_against_the_schema_and_then_by_the_module() {
     let module = bench.module(EVERYTHING);
     let [not_json, by_schema, by_module] =
         ["words", r#"{"at_least":"five"}"#, "{}"].map(|config| module.transform(config).err().expect("rejected"));
-    assert!(matches!(&not_json, ModuleConfigError::Schema { detail } if detail.contains("not JSON")), "{not_json}");
-    assert!(matches!(&by_schema, ModuleConfigError::Schema { detail } if detail.contains("/at_least")), "{by_schema}");
-    assert!(matches!(&by_module, ModuleConfigError::Refused { reason } if reason.contains("at_least")), "{by_module}");
+    assert_matches!(&not_json, ModuleConfigError::Schema { detail } if detail.contains("not JSON"), "{not_json}");
+    assert_matches!(&by_schema, ModuleConfigError::Schema { detail } if detail.contains("/at_least"), "{by_schema}");
+    assert_matches!(&by_module, ModuleConfigError::Refused { reason } if reason.contains("at_least"), "{by_module}");
     let world = bench.module(KEYS).transform("{}").err();
     assert_eq!(world, Some(ModuleConfigError::World { world: ModuleWorld::Transform }));
 }

@@ -1,5 +1,7 @@
 //! Tests of the JSON form of a batch and of WASI, which modules in script languages use.
 
+use std::assert_matches;
+
 use levada_extension::{LogLevel, ModuleCallError, StopCause, Verdict, Verdicts};
 
 use crate::hostile::Guest;
@@ -41,7 +43,7 @@ fn without_transform_a_batch_that_is_not_json_fails() {
     let transform = module.transform("{}").expect("a transform");
     assert_eq!(transform.transform(&batch(&["1", "2"])), Ok(Verdicts::Keep(vec![0])));
     let fault = transform.transform(&batch(&["1", "no JSON"])).expect_err("no JSON");
-    assert!(matches!(&fault, ModuleCallError::Failed { reason } if reason.contains("record 1")), "{fault}");
+    assert_matches!(&fault, ModuleCallError::Failed { reason } if reason.contains("record 1"), "{fault}");
 }
 
 #[test]
@@ -50,7 +52,7 @@ fn verdicts_in_json_are_read_and_checked() {
     let expected = Verdicts::Each(vec![Verdict::Drop, Verdict::Reject("no".to_owned())]);
     assert_eq!(json_verdicts(&bench, r#"["drop",{"reject":"no"}]"#), Ok(expected));
     for invalid in ["", "[]", "{}", r#"["pass"]"#, r#"["pass","pass","pass"]"#, r#"["pass","stay"]"#] {
-        assert!(matches!(json_verdicts(&bench, invalid), Err(ModuleCallError::InvalidResult(_))), "{invalid}");
+        assert_matches!(json_verdicts(&bench, invalid), Err(ModuleCallError::InvalidResult(_)), "{invalid}");
     }
 }
 
@@ -157,7 +159,7 @@ fn a_module_that_exits_is_stopped() {
     let bench = Bench::new();
     let module = bench.module(with_wasi("(call $proc_exit (i32.const 0))").build());
     let fault = module.transform("{}").expect("a transform").transform(&batch(&["a"])).expect_err("stopped");
-    assert!(matches!(fault, ModuleCallError::Stopped { cause: StopCause::Trap, .. }), "{fault}");
+    assert_matches!(fault, ModuleCallError::Stopped { cause: StopCause::Trap, .. }, "{fault}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Stateful modules: a module of the SDK with the broker's side of the JSON form, and modules that break the contract.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -161,7 +162,7 @@ fn a_result_that_breaks_the_contract_is_rejected() {
     assert_eq!(log(&*version)[1], format!("failed on a state of version 4: {count}"));
 
     let invalid = handle(&*stateful(&bench.module(answering(r#"[{"state":}]"#))), &events);
-    assert!(matches!(invalid, Err(ModuleCallError::InvalidResult(ModuleResultError::Json { .. }))), "{invalid:?}");
+    assert_matches!(invalid, Err(ModuleCallError::InvalidResult(ModuleResultError::Json { .. })));
     let null = stateful(&bench.module(answering("[null]"))).migrate(MOMENT, 4, &[b"1"]);
     assert_eq!(null, Err(ModuleCallError::InvalidResult(ModuleResultError::Null { item: 0 })));
 }
@@ -175,6 +176,6 @@ fn events_that_cannot_be_sent_fail_without_a_call() {
     assert!(error.to_string().contains("not valid JSON"), "{error}");
     let large = "1".repeat(17 << 20);
     let error = handle(&*module, &[record("a", &large)]);
-    assert!(matches!(error, Err(ModuleCallError::TooLarge { .. })), "{error:?}");
+    assert_matches!(error, Err(ModuleCallError::TooLarge { .. }));
     assert_eq!(version.stats().calls, 0);
 }

@@ -220,6 +220,8 @@ pub(super) fn follow_steps(mut chain: RowChain, steps: &[ProcessorStep]) -> Resu
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use levada_model::Timestamp;
 
     use super::*;
@@ -228,7 +230,7 @@ mod tests {
     fn a_result_in_seconds_is_used_with_a_warning() {
         let mut faults = Faults::new(Timestamp(0));
         let time = read_module_result(b"1767225605", "f", &Type::Timestamp, &mut faults);
-        assert!(matches!(time, Value::Timestamp(1_767_225_605, _)), "{time:?}");
+        assert_matches!(time, Value::Timestamp(1_767_225_605, _));
         assert!(faults.take()[0].cause.contains("a time in f that is read as milliseconds, but looks like seconds"));
     }
 }

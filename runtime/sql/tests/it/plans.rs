@@ -1,5 +1,7 @@
 //! The plan of each kind of statement. `statements` has the catalog.
 
+use std::assert_matches;
+
 use levada_api::{ProcessorRow, ProcessorStep};
 use levada_model::Offset;
 use levada_sql::limits::SQL_DEPTH_MAX;
@@ -439,12 +441,10 @@ fn values_and_parameters_become_records() {
 
 #[test]
 fn drop_and_describe_find_the_name_as_queries_do() {
-    assert!(
-        matches!(plan("DROP TABLE Stock"), Plan::Drop { name, exists: true, delete_topic: false, .. } if name == "stock")
-    );
-    assert!(matches!(plan("DROP FUNCTION Energy"), Plan::Drop { name, exists: true, .. } if name == "energy"));
-    assert!(matches!(plan("DROP STREAM IF EXISTS quakes DELETE TOPIC"), Plan::Drop { exists: false, .. }));
-    assert!(matches!(plan("DESCRIBE SETTINGS"), Plan::Describe(declaration) if declaration.is_table()));
+    assert_matches!(plan("DROP TABLE Stock"), Plan::Drop { name, exists: true, delete_topic: false, .. } if name == "stock");
+    assert_matches!(plan("DROP FUNCTION Energy"), Plan::Drop { name, exists: true, .. } if name == "energy");
+    assert_matches!(plan("DROP STREAM IF EXISTS quakes DELETE TOPIC"), Plan::Drop { exists: false, .. });
+    assert_matches!(plan("DESCRIBE SETTINGS"), Plan::Describe(declaration) if declaration.is_table());
 }
 
 #[test]

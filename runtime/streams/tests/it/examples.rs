@@ -1,5 +1,6 @@
 //! The worked examples of `windows.json`, with native aggregators and with real modules.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -45,7 +46,7 @@ fn one_record_of_5000_that_traps_a_module_is_found_and_no_other_counts_twice() {
             }
             assert!(position < records.len(), "no record failed");
         };
-        assert!(matches!(error, ProcessError::Record(_)), "{error}");
+        assert_matches!(error, ProcessError::Record(_), "{error}");
         assert_eq!(position, 3_210);
         let rows = task.process(concat, &records[position + 1..]).rows;
         assert_eq!(rows.iter().map(show).collect::<Vec<_>>(), [format!("a 0..10 {}@2", "x".repeat(4_999))]);

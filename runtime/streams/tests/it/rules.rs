@@ -1,5 +1,7 @@
 //! Single rules: idle time, limits, failures of the aggregator, migration, memory, and damaged or long changelogs.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use levada_extension::{Aggregator, NativeAggregator};
 use levada_model::limits::{STATE_BLOCK_BYTES_MAX, WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
@@ -140,7 +142,7 @@ fn records_with_the_same_offset_fail_together() {
     let mut records = keyed(&events);
     records[2].offset = Offset(1);
     assert_eq!(task.operator.process(calls(&Concat(1)), &records).expect("an outcome").used, 1);
-    assert!(matches!(task.operator.process(calls(&Concat(1)), &records[1..]), Err(ProcessError::Record(_))));
+    assert_matches!(task.operator.process(calls(&Concat(1)), &records[1..]), Err(ProcessError::Record(_)));
     assert_eq!(task.rows("a@4"), ["a 0..10 xx@4"]);
 }
 
@@ -151,7 +153,7 @@ fn a_failed_merge_of_sessions_fails_the_record_that_joins_them() {
         true,
     );
     task.rows("a@0=merge a@8");
-    assert!(matches!(task.operator.process(calls(&Concat(1)), &keyed(&events("a@4"))), Err(ProcessError::Record(_))));
+    assert_matches!(task.operator.process(calls(&Concat(1)), &keyed(&events("a@4"))), Err(ProcessError::Record(_)));
     assert_eq!(task.rows("b@99"), ["a 0..0 merge@0", "a 8..8 x@8"]);
 }
 
@@ -264,7 +266,7 @@ fn a_missing_or_cut_block_fails_the_restore() {
     assert_eq!((log.len(), log.iter().map(Bytes::len).max()), (7, Some(STATE_BLOCK_BYTES_MAX)));
     for lost in 0..log.len() {
         task.log = [&log[..lost], &log[lost + 1..]].concat();
-        assert!(matches!(task.restart(), Err(RestoreError::Missing(_))), "block {lost}");
+        assert_matches!(task.restart(), Err(RestoreError::Missing(_)), "block {lost}");
     }
     let valid_cuts = (0..log[0].len()).filter(|size| {
         task.log = vec![log[0].slice(..*size)];

@@ -1,5 +1,6 @@
 //! State in a file: what it saves, how it is read, and what follows a failure. `random_runs` checks the rows.
 
+use std::assert_matches;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -189,9 +190,9 @@ fn after_a_failed_read_no_call_gives_a_result_until_the_restore() {
     let (mut task, _) = evicted(1, 1);
     task.file.lock().calls_left = Some(0);
     let input = events("000000@1");
-    assert!(matches!(task.operator.process(calls(&Concat(1)), &keyed(&input)), Err(ProcessError::Unavailable(_))));
+    assert_matches!(task.operator.process(calls(&Concat(1)), &keyed(&input)), Err(ProcessError::Unavailable(_)));
     task.file.lock().calls_left = None;
-    assert!(matches!(task.operator.process(calls(&Concat(1)), &keyed(&input)), Err(ProcessError::Unavailable(_))));
+    assert_matches!(task.operator.process(calls(&Concat(1)), &keyed(&input)), Err(ProcessError::Unavailable(_)));
     assert!(Search::new(all()).step(&task.operator, calls(&Concat(1))).is_err());
     assert!(task.operator.changes(b"").is_err() && task.operator.checkpoint(b"").is_err());
     task.restart().expect("a valid log");

@@ -1,5 +1,6 @@
 //! What changes do to the image, and which are refused.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 
 use levada_access::{AccessChange, AccessImage, AccessRefusal, Grant, Pattern, Quota, Subject, Verifier};
@@ -113,6 +114,6 @@ fn each_limit_is_reached_and_not_exceeded() {
     for (limit, changes) in limits {
         let all = changes(limit + 1);
         let refusal = image(&changes(limit)).with_changes(&all[all.len() - 1..]).expect_err("one too many");
-        assert!(matches!(refusal, AccessRefusal::Limit { max, .. } if max == limit), "{refusal}");
+        assert_matches!(refusal, AccessRefusal::Limit { max, .. } if max == limit, "{refusal}");
     }
 }

@@ -75,6 +75,8 @@ fn read_named(cursor: &mut Cursor<'_>, path: &mut Path, body: &Bytes) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use levada_model::limits::REQUEST_RECORDS_MAX;
 
     use super::*;
@@ -134,7 +136,7 @@ mod tests {
                 other => panic!("{body}: {other}"),
             }
         }
-        assert!(matches!(read("{\"records\":[").expect_err("cut"), InvalidRecords::Malformed { .. }));
+        assert_matches!(read("{\"records\":[").expect_err("cut"), InvalidRecords::Malformed { .. });
         let many = vec![r#"{"topic":"t","value":1}"#; REQUEST_RECORDS_MAX + 1].join(",");
         assert_eq!(read(&format!("{{\"records\":[{many}]}}")), Err(InvalidRecords::TooMany));
     }

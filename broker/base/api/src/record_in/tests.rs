@@ -1,5 +1,7 @@
 //! Sent records: what is kept byte for byte, and the pointers of errors.
 
+use std::assert_matches;
+
 use levada_model::limits::JSON_DEPTH_MAX;
 use proptest::prelude::*;
 
@@ -188,7 +190,7 @@ fn invalid_json_is_malformed_with_line_and_column() {
         }
     }
     let cut = parse_records(&Bytes::from_static(b"{\"records\":\n[{\"value\":\"\xff\"}]}"));
-    assert!(matches!(cut, Err(InvalidRecords::Malformed { line: 2, column: 12, .. })), "{cut:?}");
+    assert_matches!(cut, Err(InvalidRecords::Malformed { line: 2, column: 12, .. }));
 }
 
 #[test]
@@ -200,9 +202,9 @@ fn depth_is_counted_outside_strings_and_stops_at_the_limit() {
         assert_eq!(pointer_of(&body_of(&nested(depth))), "/records/0/value");
     }
     let unclosed = records(&body_of(&"[".repeat(100_000))).expect_err("never closed");
-    assert!(matches!(unclosed, InvalidRecords::Malformed { .. }));
+    assert_matches!(unclosed, InvalidRecords::Malformed { .. });
     let elsewhere = records(&format!("{{\"records\":{}}}", nested(100_000))).expect_err("deep where nothing is");
-    assert!(matches!(elsewhere, InvalidRecords::Field { .. }));
+    assert_matches!(elsewhere, InvalidRecords::Field { .. });
 }
 
 fn any_json() -> impl Strategy<Value = serde_json::Value> {

@@ -3,6 +3,8 @@
 mod compatibility;
 mod shapes;
 
+use std::assert_matches;
+
 use levada_converter::{Input, InvalidSchema, Message, Mismatch, Reference, Schema, Strictness};
 use levada_model::limits::{DECODED_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 use levada_model::{CompatibilityPolicy, SchemaId, SchemaType};
@@ -167,7 +169,7 @@ fn an_older_version_with_a_rule_that_its_release_could_not_check_has_no_rules_an
     ] {
         assert!(!fits(&parse(&text), "1") || cause == "draft", "a new version: {cause}");
         let schema = parse(&text).with_released_rules();
-        assert!(matches!(&schema.warnings()[..], [why] if why.contains(cause)), "{cause}: {:?}", schema.warnings());
+        assert_matches!(&schema.warnings()[..], [why] if why.contains(cause), "{cause}: {:?}", schema.warnings());
         assert!(fits(&schema, "1") && !fits(&schema, "{"), "{cause}");
     }
     let plain = parse("{'type':'null','definitions':{'unused':{'items':{'$ref':'#/definitions/unused'}}}}")
@@ -196,11 +198,9 @@ fn a_rule_that_cannot_be_checked_leaves_the_others_on_and_rejects_no_valid_value
         ),
     ] {
         let schema = parse(&text).without_unevaluated();
-        assert!(
-            matches!(&schema.warnings()[..], [why] if why.contains("all other rules")),
+        assert_matches!(&schema.warnings()[..], [why] if why.contains("all other rules"),
             "{text}: {:?}",
-            schema.warnings()
-        );
+            schema.warnings());
         assert_eq!((fits(&schema, good), fits(&schema, bad)), (true, false), "{text}");
     }
 }

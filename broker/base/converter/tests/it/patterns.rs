@@ -1,5 +1,7 @@
 //! The patterns of JSON Schema. Node.js gives the same results, except where a comment says otherwise.
 
+use std::assert_matches;
+
 use levada_converter::{Input, InvalidSchema, Message, Mismatch, Schema, Strictness};
 use levada_model::{SchemaId, SchemaType, SplitMix};
 use levada_soak::seeds;
@@ -83,7 +85,7 @@ fn a_pattern_that_is_too_large_or_of_java_is_accepted_with_a_warning() {
         ("(?>a)", "another language"),
     ] {
         let warnings = parse(pattern).expect(pattern).warnings();
-        assert!(matches!(&warnings[..], [warning] if warning.contains(cause)), "{warnings:?}");
+        assert_matches!(&warnings[..], [warning] if warning.contains(cause), "{warnings:?}");
     }
 }
 

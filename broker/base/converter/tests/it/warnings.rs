@@ -1,5 +1,7 @@
 //! Parts of a schema that are valid, and do not mean what they seem to.
 
+use std::assert_matches;
+
 use levada_converter::{Message, Schema, Strictness};
 use levada_model::SchemaType;
 use serde_json::{Value, json};
@@ -22,7 +24,7 @@ fn each_rule_of_a_json_schema_that_is_off_is_named() {
         (json!({"$schema": "http://json-schema.org/draft-04/schema#", "const": 1}), "const is ignored"),
     ] {
         let warnings = parse(SchemaType::Json, &schema).warnings();
-        assert!(matches!(&warnings[..], [only] if only.contains(words)), "{schema}: {warnings:?}");
+        assert_matches!(&warnings[..], [only] if only.contains(words), "{schema}: {warnings:?}");
     }
 }
 

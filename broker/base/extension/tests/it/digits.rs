@@ -1,5 +1,7 @@
 //! The digits of numbers that a module has read as doubles.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use levada_extension::NumberTypes::{self, Doubles, IntegersAndDoubles};
 use levada_extension::Restoration::{self, Clear, Guessed};
@@ -69,7 +71,7 @@ fn digits_that_a_module_has_kept_by_itself_stay() {
 #[test]
 fn copies_of_a_long_number_cannot_fill_the_memory() {
     let result = restored(Doubles, &format!("1.{}", "0".repeat(10_000)), &format!("[{}1]", "1,".repeat(4_000)));
-    assert!(matches!(result, Err(ModuleResultError::TooLarge { .. })));
+    assert_matches!(result, Err(ModuleResultError::TooLarge { .. }));
 }
 
 #[test]

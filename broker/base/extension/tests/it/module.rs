@@ -1,5 +1,7 @@
 //! Module digests in text, declared fields as bits, and config errors in a call.
 
+use std::assert_matches;
+
 use levada_extension::{Fields, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWorld, StopCause};
 
 #[test]
@@ -31,8 +33,5 @@ fn a_config_error_in_a_call_fails_that_call() {
     let reason = "it trapped".to_owned();
     let stopped = ModuleConfigError::Stopped { cause, reason: reason.clone() };
     assert_eq!(ModuleCallError::from(stopped), ModuleCallError::Stopped { cause, reason });
-    assert!(matches!(
-        ModuleConfigError::World { world: ModuleWorld::Transform }.into(),
-        ModuleCallError::Failed { .. }
-    ));
+    assert_matches!(ModuleConfigError::World { world: ModuleWorld::Transform }.into(), ModuleCallError::Failed { .. });
 }

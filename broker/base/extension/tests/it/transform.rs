@@ -1,5 +1,7 @@
 //! The native JSON filter: each test of the interface, and records whose value lacks the tested member.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use levada_extension::{
     CallBatch, CallSection, EmittedPart, EmittedRecord, JsonFilter, JsonPointer, JsonTest, ModuleCallError,
@@ -187,12 +189,9 @@ fn copied_input_counts_towards_the_size_of_a_result() {
     assert_eq!(check_outputs(&batch, &verdicts(10)), Ok(()));
     // A thousand records, each with a thousand headers of one byte, need far more memory than the size of the result.
     let fault = check_outputs(&batch, &verdicts(100));
-    assert!(
-        matches!(
-            fault,
-            Err(ModuleCallError::InvalidResult(ModuleResultError::TooManyInAll { part: "bytes of records", .. }))
-        ),
-        "{fault:?}"
+    assert_matches!(
+        fault,
+        Err(ModuleCallError::InvalidResult(ModuleResultError::TooManyInAll { part: "bytes of records", .. }))
     );
     let mut room = OutputRoom::default();
     assert_eq!(room.take(0, &record, &Verdict::Drop), Ok(()));

@@ -703,6 +703,8 @@ fn topic_module(all: &BTreeMap<String, Value>, name: &str, config: &str) -> Opti
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn set(name: &str, value: Value) -> Result<TopicConfig, ConfigError> {
@@ -726,7 +728,7 @@ mod tests {
 
     #[test]
     fn unknown_names_and_invalid_values_are_rejected() {
-        assert!(matches!(set("retention", json!(1)), Err(ConfigError::Unknown { .. })));
+        assert_matches!(set("retention", json!(1)), Err(ConfigError::Unknown { .. }));
         for (name, bad) in [
             ("retention.ms", json!(-2)),
             ("retention.ms", json!("1")),
@@ -744,7 +746,7 @@ mod tests {
             ("delete.retention.ms", json!(-5)),
         ] {
             let error = set(name, bad).expect_err(name);
-            assert!(matches!(&error, ConfigError::Invalid { name: n, .. } if *n == name), "{error}");
+            assert_matches!(&error, ConfigError::Invalid { name: n, .. } if *n == name, "{error}");
         }
     }
 

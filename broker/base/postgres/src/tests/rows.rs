@@ -1,5 +1,7 @@
 //! Rows of `COPY` and of the stream as records.
 
+use std::assert_matches;
+
 use levada_model::limits::MIRROR_ROW_BYTES_MAX;
 use serde_json::json;
 
@@ -141,7 +143,7 @@ fn an_unchanged_value_comes_from_the_old_tuple_or_the_previous_record() {
 fn a_row_that_does_not_fit_its_table_is_an_error() {
     let mut converter = converter(&[INT, -INT]);
     for line in ["1", "1\t{}\t2", "\\N\t{}", "01\t{}", "1\t{1", "1\t{x}", "1\t{}}", "1\t\\q"] {
-        assert!(matches!(converter.copied(line.as_bytes()), Err(PostgresError::Protocol(_))), "{line}");
+        assert_matches!(converter.copied(line.as_bytes()), Err(PostgresError::Protocol(_)), "{line}");
     }
     assert!(converter.copied(b"1\t{{2}}").is_ok());
 }

@@ -1,5 +1,6 @@
 //! Handshakes on loopback: certificates from files, their reload, client certificates, and the keys of nodes.
 
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -112,7 +113,7 @@ async fn the_identity_of_a_client_is_the_only_name_of_a_certificate_that_the_aut
     }
     for names in [&[][..], &["a.example", "b.example"], &["spiffe://a", "spiffe://b", "a.example"]] {
         let stream = handshake(&server, &ours, Some(&ours.issue("client.pem", names))).await.unwrap();
-        assert!(matches!(stream.client_identity(), Some(Err(LoginError::InvalidCertificate(_)))));
+        assert_matches!(stream.client_identity(), Some(Err(LoginError::InvalidCertificate(_))));
     }
     for rejected in [other.issue("a.pem", &["a.example"]), ours.issue_at("a.pem", &["a.example"], in_days(-3))] {
         assert!(handshake(&server, &ours, Some(&rejected)).await.is_err());

@@ -7,6 +7,7 @@ mod shared {
     pub(super) mod arbitrary;
 }
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{IoSlice, Read};
@@ -279,7 +280,7 @@ async fn metadata_of_an_earlier_version_open_on_a_full_disk_and_are_rewritten_wh
     assert_eq!(Image { nodes: Arc::default(), ..Image::clone(&metadata.image()) }, *expected);
     let take = Command::TakeProducerIds { count: 10 };
     let taken = propose(&metadata, &take).await;
-    assert!(matches!(taken, Err(MetadataError::Fenced { is_full: true, .. })), "{taken:?}");
+    assert_matches!(taken, Err(MetadataError::Fenced { is_full: true, .. }));
     disk.set_free_bytes(1 << 30);
     let change = propose(&metadata, &take).await.expect("there is space");
     assert_eq!(change.image.topics, expected.topics);
@@ -327,7 +328,7 @@ async fn a_command_after_the_close_changes_nothing() {
     let metadata = open(&disk);
     metadata.close();
     let take = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await;
-    assert!(matches!(take, Err(MetadataError::Fenced { error: FenceError { possible: false, .. }, .. })), "{take:?}");
+    assert_matches!(take, Err(MetadataError::Fenced { error: FenceError { possible: false, .. }, .. }));
     assert_eq!(stored(&disk).next_producer_id.0, 0);
 }
 
@@ -337,19 +338,17 @@ async fn after_a_failed_write_all_commands_are_rejected() {
     let disk = disk();
     let metadata = open(&disk);
     let create = Command::DeleteTopic { name: TopicName::new("a").expect("within the rule") };
-    assert!(matches!(propose(&metadata, &create).await, Err(MetadataError::Refused(Refusal::NotFound(_)))));
+    assert_matches!(propose(&metadata, &create).await, Err(MetadataError::Refused(Refusal::NotFound(_))));
     disk.fail_sync(true);
     let take = Command::TakeProducerIds { count: 1 };
-    assert!(matches!(
+    assert_matches!(
         propose(&metadata, &take).await,
         Err(MetadataError::Fenced { error: FenceError { possible: true, .. }, .. })
-    ));
+    );
     disk.fail_sync(false);
-    assert!(
-        matches!(
-            propose(&metadata, &take).await,
-            Err(MetadataError::Fenced { error: FenceError { possible: false, .. }, .. })
-        ),
+    assert_matches!(
+        propose(&metadata, &take).await,
+        Err(MetadataError::Fenced { error: FenceError { possible: false, .. }, .. }),
         "it is unknown what the disk holds"
     );
 }
@@ -381,10 +380,10 @@ async fn a_command_fails_on_a_full_disk_and_the_next_succeeds_when_there_is_spac
         }
         assert!(failed < 10_000, "the file is full at last");
     };
-    assert!(matches!(error, MetadataError::Fenced { is_full: true, .. }), "{error}");
+    assert_matches!(error, MetadataError::Fenced { is_full: true, .. }, "{error}");
     let before = metadata.image();
     let again = propose(&metadata, &create(failed)).await;
-    assert!(matches!(again, Err(MetadataError::Fenced { is_full: true, .. })), "{again:?}");
+    assert_matches!(again, Err(MetadataError::Fenced { is_full: true, .. }));
     let delete = Command::DeleteTopic { name: TopicName::new("topic-0").expect("within the rule") };
     disk.set_free_bytes(1 << 20);
     propose(&metadata, &delete).await.expect("there is space again");

@@ -1,5 +1,6 @@
 //! Nodes come and go, and the rows of partitions follow.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_metadata::{Applied, Command, Image, NodeRefusal, PartitionImage, Refusal, Registration};
@@ -160,7 +161,7 @@ fn a_node_is_removed_only_without_a_loss_and_never_returns() {
     assert_eq!(image.apply(&third), Err(NodeRefusal::NotDrained(NodeId(3)).into()));
     end(&mut image, 1);
     end(&mut image, 3);
-    assert!(matches!(image.apply(&first), Err(Refusal::Node(NodeRefusal::LastCopy { .. }))));
+    assert_matches!(image.apply(&first), Err(Refusal::Node(NodeRefusal::LastCopy { .. })));
     assert_eq!(image.apply(&third), Ok(Applied::Done));
     for result in [add(&mut image, 3, 1), register(&mut image, 3, 2, 0)] {
         assert_eq!(result, Err(NodeRefusal::Removed(NodeId(3)).into()));
@@ -174,7 +175,7 @@ fn assignments_and_factors_must_fit_the_nodes() {
     let mut image = cluster(3, json!({}));
     image.topics = levada_metadata::Topics::default();
     for wrong in [json!([[1, 1]]), json!([[4]]), json!([[]]), json!([[1], [2]])] {
-        assert!(matches!(create(&mut image, json!({}), wrong), Err(Refusal::Assignment(_))));
+        assert_matches!(create(&mut image, json!({}), wrong), Err(Refusal::Assignment(_)));
     }
     let too_many = create(&mut image, json!({"replication.factor": 4}), json!([]));
     assert_eq!(too_many, Err(Refusal::ReplicationFactor { factor: 4, nodes: 3 }));

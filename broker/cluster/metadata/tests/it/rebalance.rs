@@ -1,5 +1,6 @@
 //! The commands of a rebalance, the placement of new topics, the replicas of internal topics, and obstacles.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_metadata::{Command, Image, RebalanceChange, RebalanceState, Registration};
@@ -129,9 +130,7 @@ fn a_cancellation_undoes_the_running_moves_and_late_commands_change_nothing() {
     }
     apply(&mut image, &begin);
     assert_eq!((replicas(&image, "t"), &image), (before, &cancelled));
-    assert!(
-        matches!(image.rebalance.expect("it stays").state, RebalanceState::Cancelled(progress) if progress.moves == 10)
-    );
+    assert_matches!(image.rebalance.expect("it stays").state, RebalanceState::Cancelled(progress) if progress.moves == 10);
 }
 
 #[test]

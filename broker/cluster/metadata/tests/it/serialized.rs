@@ -1,6 +1,7 @@
 //! The serialized form, byte by byte. It is read by other nodes and later versions: a change of these bytes needs a new
 //! format number.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -386,6 +387,6 @@ fn an_unknown_form_is_an_error() {
         "",
     ] {
         let read = Command::from_bytes(unknown.as_bytes());
-        assert!(matches!(read, Err(SerializedError::Invalid(_))), "{unknown}: {read:?}");
+        assert_matches!(read, Err(SerializedError::Invalid(_)), "{unknown}: {read:?}");
     }
 }

@@ -1,5 +1,6 @@
 //! Declarations, the parts of SQL in documents, and the stages of queries.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_metadata::{Command, DocumentFeature, Image, ProcessorSpec, Refusal, StateImage, StateLayout};
@@ -59,7 +60,7 @@ fn create_query(source: &str, sink: &str) -> Command {
 fn a_list_of_commands_changes_nothing_if_its_last_one_is_refused() {
     let mut image = nothing();
     let refused = image.apply(&create_query("a", "a"));
-    assert!(matches!(refused, Err(Refusal::ProcessorCycle(_))), "{refused:?}");
+    assert_matches!(refused, Err(Refusal::ProcessorCycle(_)));
     assert_eq!(image, nothing());
 }
 

@@ -1,5 +1,6 @@
 //! The high watermark is held back by other replicas: readers do not pass it, and results wait for it.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_log::CrashPlan;
@@ -74,7 +75,7 @@ async fn waiting_results_become_errors_when_the_partition_stops_or_its_owner_pan
     idle().await;
     assert!(committed.is_finished() && !waiting.is_finished(), "the partition still ends transactions");
     node.partition.stop_appends(StopReason::Closing);
-    assert!(matches!(waiting.await.expect("no panic")[..], [Err(PartitionError::Uncommitted(_))]));
+    assert_matches!(waiting.await.expect("no panic")[..], [Err(PartitionError::Uncommitted(_))]);
     assert_eq!(stored(committed).await, (0, false));
 
     let node = Node::leader("fsync");
@@ -87,7 +88,7 @@ async fn waiting_results_become_errors_when_the_partition_stops_or_its_owner_pan
     assert_eq!(stored(committed).await, (0, false));
     for results in [waiting, breaks] {
         let results = results.await.expect("no panic of the client");
-        assert!(matches!(results[..], [Err(PartitionError::Fenced(FenceError { possible: true, .. }))]), "{results:?}");
+        assert_matches!(results[..], [Err(PartitionError::Fenced(FenceError { possible: true, .. }))], "{results:?}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -81,7 +82,7 @@ fn the_log_stays_short_while_a_disk_is_full_and_that_node_gets_a_snapshot() {
 fn an_unknown_command_stops_the_node_and_is_not_skipped() {
     simulate(0, async |world| {
         for command in ["unknown", "next"] {
-            assert!(matches!(world.node(1).propose(command.into(), None).await, Err(QuorumError::Unavailable { .. })));
+            assert_matches!(world.node(1).propose(command.into(), None).await, Err(QuorumError::Unavailable { .. }));
         }
         assert!(world.machine(1).failure.as_ref().is_some_and(|failure| failure.contains("upgrade")));
         assert!(world.machine(1).commands.is_empty());

@@ -1,5 +1,7 @@
 //! Transactions of one request whose coordinator is lost.
 
+use std::assert_matches;
+
 use levada_coordinator::{Executing, TransactionHandle, TransactionStep};
 use levada_engine_errors::TransactionError;
 use levada_model::{Offset, Principal, Record};
@@ -50,7 +52,7 @@ async fn a_request_whose_coordinator_is_lost_before_anything_is_stored_can_be_re
     let engine = open().await;
     let (execution, transaction) = lost_after_its_begin(&engine, 1).await;
     let failed = execution.write_and_end(transaction).await;
-    assert!(matches!(failed, Err(TransactionError::Loading)), "{failed:?}");
+    assert_matches!(failed, Err(TransactionError::Loading));
     let again = engine.execute_transaction(&Principal::anonymous(), request(1)).await.expect("done");
     assert!(!again.duplicate);
 }
@@ -68,7 +70,7 @@ async fn a_late_request_from_before_a_load_does_not_join_the_next_one_with_its_k
     let Executing::Begun(open) = other.begin().await.expect("it begins") else { panic!("it is new") };
     assert_ne!(open, transaction);
     let failed = late.write_and_end(transaction).await;
-    assert!(matches!(failed, Err(TransactionError::Loading)), "{failed:?}");
+    assert_matches!(failed, Err(TransactionError::Loading));
     assert_eq!(end_offset(&engine).await, Offset(0), "none of its records is stored");
     other.write_and_end(open).await.expect("done");
 }

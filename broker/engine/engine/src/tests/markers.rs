@@ -1,5 +1,7 @@
 //! Markers that a partition or group cannot get any more.
 
+use std::assert_matches;
+
 use levada_coordinator::{Participants, TransactionHandle, TransactionOutcome, WriteMarkers};
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId};
@@ -58,7 +60,7 @@ async fn a_topic_that_is_deleted_while_a_marker_is_sent_needs_none() {
         Ok(append) => append.result().await.map(drop),
         Err(error) => Err(error),
     };
-    assert!(matches!(result, Err(PartitionError::TopicDeleted)), "{result:?}");
+    assert_matches!(result, Err(PartitionError::TopicDeleted));
     assert!(is_written(at, &result));
     let sent = sender.send(markers(at, &group, TransactionOutcome::Commit)).await;
     assert_eq!(sent.written.partitions, [at].into(), "a deleted partition needs none");

@@ -1,5 +1,6 @@
 //! Errors of partitions for records of a transaction.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -32,20 +33,21 @@ async fn the_coordinator_explains_why_a_partition_fences_a_producer_and_no_other
     let open = add_partitions(transactions, &topic, transaction, partitions.clone()).await.expect("it is open");
     let ended = add_partitions(transactions, &topic, transaction, partitions).await.expect("it is open");
     let error = TransactionErrors::new(Some(open)).explain(fenced(transaction)).await;
-    assert!(
-        matches!(*error, StoreError::Partition(PartitionError::Rejected(AppendError::ProducerFenced { .. }))),
+    assert_matches!(
+        *error,
+        StoreError::Partition(PartitionError::Rejected(AppendError::ProducerFenced { .. })),
         "{error}"
     );
     engine.end_transaction(&who, transaction, TransactionOutcome::Abort).await.expect("it ends");
     let mut errors = TransactionErrors::new(Some(ended));
     let other = errors.explain(Arc::new(StoreError::Partition(PartitionError::Closing))).await;
-    assert!(matches!(*other, StoreError::Partition(PartitionError::Closing)));
+    assert_matches!(*other, StoreError::Partition(PartitionError::Closing));
     for _ in 0..2 {
         let StoreError::Transaction(error) = &*errors.explain(fenced(transaction)).await else {
             panic!("it has ended")
         };
-        assert!(matches!(**error, TransactionError::Ended { outcome: TransactionOutcome::Abort }), "{error}");
+        assert_matches!(**error, TransactionError::Ended { outcome: TransactionOutcome::Abort }, "{error}");
     }
     let error = TransactionErrors::new(None).explain(fenced(transaction)).await;
-    assert!(matches!(*error, StoreError::Partition(PartitionError::Rejected(_))), "there is no transaction");
+    assert_matches!(*error, StoreError::Partition(PartitionError::Rejected(_)), "there is no transaction");
 }

@@ -1,5 +1,6 @@
 //! Coordinators of transactions: sending markers again, and coordinators that cannot be loaded.
 
+use std::assert_matches;
 use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -82,7 +83,7 @@ async fn markers_have_the_epoch_of_the_coordinator_and_are_sent_again_after_a_fa
     assert!(sender.sent.lock().is_empty());
 
     let ended = coordinator.step(|machine, now, _| machine.end(now, transaction, TransactionOutcome::Commit));
-    assert!(matches!(ended.await.expect("durable"), Ok(Progress::Wait(_))));
+    assert_matches!(ended.await.expect("durable"), Ok(Progress::Wait(_)));
     Wait::busy()
         .until("one marker is missing", async || {
             let missing = coordinator.read_loaded(|machine| machine.transaction(&id, 10)?.markers_missing);
@@ -128,7 +129,7 @@ async fn markers_have_the_epoch_of_the_coordinator_and_are_sent_again_after_a_fa
         })
         .await;
     let ended = coordinator.step(|machine, now, _| machine.end(now, transaction, TransactionOutcome::Commit));
-    assert!(matches!(ended.await.expect("durable"), Ok(Progress::Done(_))));
+    assert_matches!(ended.await.expect("durable"), Ok(Progress::Done(_)));
 }
 
 #[tokio::test]
@@ -168,7 +169,7 @@ async fn a_coordinator_that_cannot_be_loaded_affects_only_its_own_transactions()
         assert_eq!(again.expect("it is known"), *transaction);
     }
     let unknown = engine.begin_transaction(&who, of_lost.id, of_lost.epoch).await;
-    assert!(matches!(unknown, Err(TransactionError::Storage(_))), "it may be there: {unknown:?}");
+    assert_matches!(unknown, Err(TransactionError::Storage(_)), "it may be there: {unknown:?}");
     disk.fail_reads(false);
     assert_eq!(engine.transactions(&who, None, 10).await.expect("a list").unread, 0);
     engine.begin_transaction(&who, of_lost.id, of_lost.epoch).await.expect("it is there");

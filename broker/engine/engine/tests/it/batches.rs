@@ -1,5 +1,7 @@
 //! Batches that the client has built.
 
+use std::assert_matches;
+
 use bytes::BytesMut;
 use levada_engine::{
     Acks, BatchesRequest, Engine, PartitionError, ProduceError, Produced, RecordFault, StartPosition, StoreError,
@@ -105,7 +107,7 @@ async fn a_wrong_batch_is_named_and_nothing_is_stored() {
         assert_eq!(index, 1, "{detail}");
         assert!(detail.contains(word), "{detail}");
     }
-    assert!(matches!(send(&engine, BytesMut::new()).await, Err(ProduceError::Empty)));
+    assert_matches!(send(&engine, BytesMut::new()).await, Err(ProduceError::Empty));
     let request =
         BatchesRequest { partition: p(3), bytes: good, acks: Acks::All, expected_offset: None, transaction: None };
     let elsewhere = engine.produce_batches(&me(), &name("t"), request).await;
@@ -139,10 +141,10 @@ async fn sequences_in_the_batch_header_are_checked() {
     let places: Vec<_> = produced.records.iter().map(|placed| placed.as_ref().ok().and_then(|p| p.offset)).collect();
     assert_eq!(places, [Some(Offset(4)), Some(Offset(5)), None, None, None, None], "none behind the first refused");
     let fault = produced.records[2].as_ref().expect_err("a gap");
-    assert!(matches!(
+    assert_matches!(
         **fault,
         StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence { expected: Sequence(6), .. }))
-    ));
+    );
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! A disk that fails: the directory is fenced, reads continue up to what was synced, and a restart recovers. After a
 //! full disk no restart is needed.
 
+use std::assert_matches;
+
 use levada_engine::{
     Engine, FenceError, GroupError, Health, Idempotence, OffsetCommit, PartitionError, ProduceRequest, StartPosition,
     StoreError, TopicError,
@@ -42,11 +44,11 @@ async fn only_reads_go_on(engine: &Engine) {
         assert_eq!(fetched.high_watermark.0, 2);
     }
     let refused = engine.delete_topic(&me(), &name("t")).await.expect_err("no changes");
-    assert!(matches!(refused, TopicError::Fenced(FenceError { possible: false, .. })));
+    assert_matches!(refused, TopicError::Fenced(FenceError { possible: false, .. }));
     let commit = OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Earliest };
     let group = GroupName::new("g").expect("a group");
     let refused = engine.commit_group_offsets(&me(), &group, vec![commit], false).await.expect_err("no commits");
-    assert!(matches!(refused, GroupError::Fenced(FenceError { possible: false, .. })));
+    assert_matches!(refused, GroupError::Fenced(FenceError { possible: false, .. }));
     engine.run_maintenance().await;
     assert!(engine.close().await.is_err(), "it is not clean");
 }
@@ -80,12 +82,13 @@ async fn writes_succeed_without_a_restart_when_a_full_disk_has_space_again() {
         let big = "x".repeat(100_000);
         let produced = engine.produce(&me(), &name(topic), request(vec![record("", &big)])).await.expect("taken");
         let fault = produced.records[0].as_ref().expect_err("the disk is full").clone();
-        assert!(
-            matches!(&*fault, StoreError::Partition(PartitionError::Fenced(FenceError { possible: true, .. }))),
+        assert_matches!(
+            &*fault,
+            StoreError::Partition(PartitionError::Fenced(FenceError { possible: true, .. })),
             "{fault}"
         );
         engine.run_maintenance().await;
-        assert!(matches!(engine.health(), Health::Fenced { .. }), "it is full still");
+        assert_matches!(engine.health(), Health::Fenced { .. }, "it is full still");
         let refused = engine.produce(&me(), &name(topic), keyed()).await.expect("taken");
         assert!(refused.records[0].is_err());
         assert_eq!(all(&engine, topic, 0, 0).await.len(), 2, "reads continue");
@@ -156,7 +159,7 @@ async fn a_disk_that_fails_in_maintenance_fences_the_directory() {
     let engine = two_topics(&bench, &disk).await;
     disk.fail_sync(true);
     engine.run_maintenance().await;
-    assert!(matches!(engine.health(), Health::Fenced { .. }), "the page-cache topic was to be flushed");
+    assert_matches!(engine.health(), Health::Fenced { .. }, "the page-cache topic was to be flushed");
     assert!(!fenced(&engine, "u").await);
 }
 
@@ -167,7 +170,7 @@ async fn metadata_that_cannot_be_written_change_nothing_and_fence() {
     disk.fail_sync(true);
     let new = levada_engine::CreateTopic { name: name("new"), partitions: 1, config: Default::default() };
     let refused = engine.create_topic(&me(), new).await.expect_err("no changes");
-    assert!(matches!(refused, TopicError::Fenced(FenceError { possible: true, .. })), "it may show after a restart");
+    assert_matches!(refused, TopicError::Fenced(FenceError { possible: true, .. }), "it may show after a restart");
     assert!(engine.describe_topic(&me(), &name("new")).is_err());
     assert!(!fenced(&engine, "t").await);
 }
@@ -183,8 +186,9 @@ async fn a_panic_in_an_owner_fences_the_directory_and_fails_waiting_requests() {
     gate.break_writes();
     let produced = engine.produce(&me(), &name("t"), request(vec![record("", "lost")])).await.expect("taken");
     let fault = produced.records[0].as_ref().expect_err("its effect before the panic is unknown");
-    assert!(
-        matches!(**fault, StoreError::Partition(PartitionError::Fenced(FenceError { possible: true, .. }))),
+    assert_matches!(
+        **fault,
+        StoreError::Partition(PartitionError::Fenced(FenceError { possible: true, .. })),
         "{fault}"
     );
     until("it is fenced", async || engine.health() != Health::Serving).await;
@@ -209,10 +213,10 @@ async fn without_file_descriptors_a_produce_is_rejected_and_nothing_is_fenced() 
     for topic in ["old", "new"] {
         let produced = engine.produce(&me(), &name(topic), request(vec![record("", "later")])).await.expect("taken");
         let fault = produced.records[0].as_ref().expect_err("no file can be opened");
-        assert!(matches!(**fault, StoreError::Partition(PartitionError::OutOfFiles(_))), "{fault}");
+        assert_matches!(**fault, StoreError::Partition(PartitionError::OutOfFiles(_)), "{fault}");
     }
     let truncated = engine.truncate_topic(&me(), &name("old"), vec![(p(0), Offset(1))]).await;
-    assert!(matches!(truncated, Err(TopicError::OutOfFiles)));
+    assert_matches!(truncated, Err(TopicError::OutOfFiles));
     bench.clock.advance(60_000);
     engine.run_maintenance().await;
     assert_eq!(engine.health(), Health::Serving);

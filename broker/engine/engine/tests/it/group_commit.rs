@@ -1,5 +1,6 @@
 //! Group commit and the high watermark: how producers share syncs, and when readers see records.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{Acks, Engine, EngineOptions, FetchRequest, ProduceRequest, StartPosition};
@@ -168,7 +169,7 @@ async fn closing_completes_accepted_appends_and_rejects_the_rest() {
     assert_eq!((first.await.expect("stored"), second.await.expect("stored")), (vec![0], vec![1]));
     let late = engine.produce(&me(), &name("t"), request(vec![record("", "late")])).await.expect("answered");
     let fault = late.records[0].as_ref().expect_err("too late");
-    assert!(matches!(**fault, levada_engine::StoreError::Partition(levada_engine::PartitionError::Closing)), "{fault}");
+    assert_matches!(**fault, levada_engine::StoreError::Partition(levada_engine::PartitionError::Closing), "{fault}");
     assert!(fetch(&engine, "t", 0, StartPosition::Earliest).await.is_err());
     assert_eq!(all(&bench.with(gate).open(), "t", 0, 0).await.len(), 2);
 }
@@ -188,7 +189,7 @@ async fn a_full_queue_rejects_appends_without_other_effects() {
         waiting.spawn(async move { produce(&engine, "t", vec![record("", &i.to_string())]).await.records.remove(0) });
     }
     let refused = waiting.join_next().await.expect("one at least").expect("answered").expect_err("the queue is full");
-    assert!(matches!(*refused, levada_engine::StoreError::Partition(levada_engine::PartitionError::Overloaded(_))));
+    assert_matches!(*refused, levada_engine::StoreError::Partition(levada_engine::PartitionError::Overloaded(_)));
     gate.open();
     assert!(waiting.join_all().await.iter().all(Result::is_ok));
     first.await.expect("stored");

@@ -1,5 +1,6 @@
 //! Partitions that share the journal: the syncs that they need, and a directory with a journal at its stop and start.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use levada_engine::{Accepted, Engine, EngineOptions, FetchError, ProduceRecord, ProduceRequest};
@@ -232,7 +233,7 @@ fn logs_that_are_misplaced_or_cannot_be_opened_stop_no_start_and_get_their_recor
         for _ in 0..2 {
             let engine = bench.open();
             for partition in 0..3 {
-                assert!(matches!(try_all(&engine, "t", partition, 0).await, Err(FetchError::Unavailable(_))));
+                assert_matches!(try_all(&engine, "t", partition, 0).await, Err(FetchError::Unavailable(_)));
             }
             assert_eq!(all(&engine, "t", 3, 0).await.len(), 2);
             engine.close().await.expect("closed");

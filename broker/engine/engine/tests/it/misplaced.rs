@@ -1,6 +1,7 @@
 //! Swapped directories, and files that cannot be opened: the affected partitions are not served, all others are, and
 //! nothing is lost.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{Engine, FetchError, Isolation, PartitionError, StartPosition, StoreError, TopicError, TopicStart};
@@ -60,7 +61,7 @@ async fn swapped_partitions_are_not_served_and_all_others_are() {
         assert!(matches!(&error, FetchError::Unavailable(_)) && error.to_string().contains(&found), "{error}");
         let refused = produce(&engine, "t", vec![to(partition, "new")]).await.records.remove(0);
         let refused = refused.expect_err("it is not stored there");
-        assert!(matches!(&*refused, StoreError::Partition(PartitionError::Unavailable(_))), "{refused}");
+        assert_matches!(&*refused, StoreError::Partition(PartitionError::Unavailable(_)), "{refused}");
     }
     for (topic, partition) in [("t", 2), ("u", 0)] {
         is_whole(&engine, topic, partition).await;
@@ -99,7 +100,7 @@ async fn a_topic_whose_directory_holds_the_log_of_another_is_not_deleted() {
     let engine = bench.open();
     for topic in ["t", "u"] {
         let refused = engine.delete_topic(&me(), &name(topic)).await.expect_err("the other's records would go");
-        assert!(matches!(&refused, TopicError::Unavailable(_)), "{refused}");
+        assert_matches!(&refused, TopicError::Unavailable(_), "{refused}");
     }
     engine.close().await.expect("closed");
     swap(&disk, &one, &other);
@@ -120,8 +121,9 @@ async fn a_partition_whose_log_was_moved_to_one_that_was_never_written_is_not_se
     let engine = bench.open();
     for partition in [0, 1] {
         let refused = produce(&engine, "t", vec![to(partition, "new")]).await.records.remove(0);
-        assert!(
-            matches!(&*refused.expect_err("not stored"), StoreError::Partition(PartitionError::Unavailable(_))),
+        assert_matches!(
+            &*refused.expect_err("not stored"),
+            StoreError::Partition(PartitionError::Unavailable(_)),
             "partition {partition}"
         );
     }

@@ -1,5 +1,7 @@
 //! Storing once: producer sequences, idempotency keys, expected offsets; over restarts, retention and truncation.
 
+use std::assert_matches;
+
 use levada_engine::{Engine, Idempotence, PartitionError, ProduceError, ProduceRequest, Produced, StoreError};
 use levada_harness::{Bench, all, create, me, name, offsets, p, produce, record, request, to};
 use levada_log::AppendError;
@@ -41,7 +43,7 @@ async fn a_key_stores_once_also_after_a_restart_and_after_its_records_are_gone()
         first.records[0].as_ref().expect("there").partition
     );
     let other_body = fault(send(&engine, keyed("k", 2, &["a", "c"])).await);
-    assert!(matches!(other_body, StoreError::Partition(PartitionError::Rejected(AppendError::KeyReused))));
+    assert_matches!(other_body, StoreError::Partition(PartitionError::Rejected(AppendError::KeyReused)));
     assert!(!send(&engine, keyed("l", 1, &["a"])).await.duplicate, "another key");
     engine.close().await.expect("closed");
 
@@ -71,8 +73,9 @@ async fn a_key_with_another_body_is_rejected_wherever_that_body_would_go() {
     assert!(!send(&engine, request_to_partition(0, 1)).await.duplicate);
     for partition in [0, 1, 2] {
         let reused = fault(send(&engine, request_to_partition(partition, 2)).await);
-        assert!(
-            matches!(reused, StoreError::Partition(PartitionError::Rejected(AppendError::KeyReused))),
+        assert_matches!(
+            reused,
+            StoreError::Partition(PartitionError::Rejected(AppendError::KeyReused)),
             "partition {partition}"
         );
     }
@@ -139,19 +142,15 @@ async fn sequences_are_contiguous_and_repeats_are_recognised_over_restart_trunca
     let repeat = send(&engine, sequenced(id, 0, 4, "v")).await;
     assert_eq!((offsets(&repeat), repeat.duplicate), (vec![4], true));
     let gap = fault(send(&engine, sequenced(id, 0, 9, "v")).await);
-    assert!(
-        matches!(
-            gap,
-            StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence {
-                expected: Sequence(7),
-                ..
-            }))
-        ),
+    assert_matches!(
+        gap,
+        StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence { expected: Sequence(7), .. })),
         "{gap}"
     );
     let old = fault(send(&engine, sequenced(id, 0, 0, "v")).await);
-    assert!(
-        matches!(old, StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence { .. }))),
+    assert_matches!(
+        old,
+        StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence { .. })),
         "older than five"
     );
 }
@@ -178,11 +177,11 @@ async fn producer_ids_are_given_once_and_others_are_unknown() {
     assert!(!send(&engine, sequenced(given[0], 0, 0, "v")).await.duplicate, "an id of an earlier run is known");
     for unknown in [ProducerId(1 << 50), levada_log::derived_producer_id(5), ProducerId(-1)] {
         let refused = engine.produce(&me(), &name("t"), sequenced(unknown, 0, 0, "v")).await.expect_err("unknown");
-        assert!(matches!(refused, ProduceError::UnknownProducer(id, _) if id == unknown));
+        assert_matches!(refused, ProduceError::UnknownProducer(id, _) if id == unknown);
     }
     let unnamed = ProduceRequest { records: vec![record("", "v")], ..sequenced(given[0], 0, 1, "v") };
     let refused = engine.produce(&me(), &name("t"), unnamed).await.expect_err("which partition?");
-    assert!(matches!(refused, ProduceError::OnePartition(_)));
+    assert_matches!(refused, ProduceError::OnePartition(_));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

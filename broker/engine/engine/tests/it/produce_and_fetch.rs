@@ -1,5 +1,6 @@
 //! Producing and fetching records, and the errors of both.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -118,17 +119,15 @@ async fn requests_that_cannot_be_stored_at_all_are_rejected_as_a_whole() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 2, &[]).await;
-    assert!(matches!(produce_error(&engine, "t", request(Vec::new())).await, ProduceError::Empty));
-    assert!(matches!(produce_error(&engine, "none", request(vec![record("", "1")])).await, ProduceError::NotFound(_)));
-    assert!(matches!(
-        produce_error(&engine, "__audit", request(vec![record("", "1")])).await,
-        ProduceError::Internal(_)
-    ));
+    assert_matches!(produce_error(&engine, "t", request(Vec::new())).await, ProduceError::Empty);
+    assert_matches!(produce_error(&engine, "none", request(vec![record("", "1")])).await, ProduceError::NotFound(_));
+    assert_matches!(produce_error(&engine, "__audit", request(vec![record("", "1")])).await, ProduceError::Internal(_));
     let parted = ProduceRequest { expected_offset: Some(Offset(0)), ..request(vec![to(0, "1"), to(1, "2")]) };
-    assert!(matches!(produce_error(&engine, "t", parted).await, ProduceError::OnePartition(_)));
+    assert_matches!(produce_error(&engine, "t", parted).await, ProduceError::OnePartition(_));
     let unnamed = ProduceRequest { expected_offset: Some(Offset(0)), ..request(vec![record("k", "1")]) };
-    assert!(
-        matches!(produce_error(&engine, "t", unnamed).await, ProduceError::OnePartition(_)),
+    assert_matches!(
+        produce_error(&engine, "t", unnamed).await,
+        ProduceError::OnePartition(_),
         "which partition is meant?"
     );
 }
@@ -171,9 +170,9 @@ async fn a_read_returns_its_start_and_the_next_offset() {
     assert_eq!(read(StartPosition::Offset(Offset(3)), 500, 4).await, (vec![3, 4, 5, 6], 7), "and no more than fit");
     assert_eq!(read(StartPosition::Offset(Offset(11)), 500, 1).await, (Vec::new(), 11), "the end is no error");
     let beyond = fetch(&engine, "t", 0, StartPosition::Offset(Offset(12))).await.expect_err("beyond");
-    assert!(matches!(beyond, FetchError::BeyondEnd { high_watermark: Offset(11), .. }));
-    assert!(matches!(fetch(&engine, "t", 1, StartPosition::Earliest).await, Err(FetchError::NoPartition { .. })));
-    assert!(matches!(fetch(&engine, "none", 0, StartPosition::Earliest).await, Err(FetchError::NotFound(_))));
+    assert_matches!(beyond, FetchError::BeyondEnd { high_watermark: Offset(11), .. });
+    assert_matches!(fetch(&engine, "t", 1, StartPosition::Earliest).await, Err(FetchError::NoPartition { .. }));
+    assert_matches!(fetch(&engine, "none", 0, StartPosition::Earliest).await, Err(FetchError::NotFound(_)));
     let request =
         levada_engine::FetchRequest { isolation: Isolation::ReadUncommitted, ..read_from(StartPosition::Tail(1)) };
     assert_eq!(values(&engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read")).len(), 1);

@@ -9,6 +9,7 @@ mod order;
 pub(crate) mod sessions;
 mod topics;
 
+use std::assert_matches;
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -91,5 +92,5 @@ pub(crate) async fn wait_for_letters(worker: &Worker, count: u64) {
 
 #[track_caller]
 pub(crate) fn assert_lock_lost<T: Debug>(result: Result<T, QueueError>) {
-    assert!(matches!(result, Err(QueueError::LockLost { .. })), "{result:?}");
+    assert_matches!(result, Err(QueueError::LockLost { .. }));
 }

@@ -1,5 +1,6 @@
 //! Readers of whole topics, and look-ups by time.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -65,11 +66,11 @@ async fn a_reader_continues_where_another_stopped() {
     assert_eq!(seen, [(0, "a".to_owned()), (0, "b".to_owned()), (1, "c".to_owned())]);
     let mut beyond = positions.clone();
     beyond.next[0].1 = Offset(9);
-    assert!(matches!(resume(beyond).await, Err(FetchError::BeyondEnd { .. })));
+    assert_matches!(resume(beyond).await, Err(FetchError::BeyondEnd { .. }));
     engine.delete_topic(&me(), &name("t")).await.expect("deleted");
-    assert!(matches!(resume(positions.clone()).await, Err(FetchError::NotFound(_))));
+    assert_matches!(resume(positions.clone()).await, Err(FetchError::NotFound(_)));
     create(&engine, "t", 2, &[]).await;
-    assert!(matches!(resume(positions).await, Err(FetchError::OtherTopic { .. })), "another topic of the same name");
+    assert_matches!(resume(positions).await, Err(FetchError::OtherTopic { .. }), "another topic of the same name");
 }
 
 #[tokio::test]
@@ -118,12 +119,12 @@ async fn waiting_readers_are_notified_of_deletion_and_closing() {
         tokio::task::yield_now().await;
         if closes {
             engine.close().await.expect("closed");
-            assert!(matches!(topic.await.expect("woken"), Err(FetchError::Closing)));
-            assert!(matches!(partition.await.expect("woken"), Err(FetchError::Closing)));
+            assert_matches!(topic.await.expect("woken"), Err(FetchError::Closing));
+            assert_matches!(partition.await.expect("woken"), Err(FetchError::Closing));
         } else {
             engine.delete_topic(&me(), &name("t")).await.expect("deleted");
-            assert!(matches!(topic.await.expect("woken"), Err(FetchError::NotFound(_))));
-            assert!(matches!(partition.await.expect("woken"), Err(FetchError::NotFound(_))));
+            assert_matches!(topic.await.expect("woken"), Err(FetchError::NotFound(_)));
+            assert_matches!(partition.await.expect("woken"), Err(FetchError::NotFound(_)));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Retries after their topic changed: a stored request gets its first response, even if a new request would be
 //! rejected.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -164,7 +165,7 @@ async fn built_batches_get_their_first_response_after_their_topic_changed() {
         if change.what == "smaller records" {
             bytes.extend_from_slice(&batch((id, epoch, Sequence(4)), &records()));
             let refused = send_batches(&engine, bytes).await;
-            assert!(matches!(refused, Err(ProduceError::Incomplete(_))), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::Incomplete(_)));
         }
     }
 }
@@ -183,7 +184,7 @@ async fn a_transaction_of_one_request_gets_its_first_response_after_its_topics_c
         let again = engine.execute_transaction(&me(), execute_request(1)).await.expect(change.what);
         assert_eq!((again.records, again.duplicate), (first.records.clone(), true), "{}", change.what);
         let reused = engine.execute_transaction(&me(), execute_request(2)).await;
-        assert!(matches!(reused, Err(TransactionError::KeyReused)), "{reused:?}");
+        assert_matches!(reused, Err(TransactionError::KeyReused));
         engine.delete_topic(&me(), &name("t")).await.expect("deleted");
         let again = engine.execute_transaction(&me(), execute_request(1)).await.expect("deleted");
         assert_eq!((again.records, again.duplicate), (first.records, true));
@@ -191,7 +192,7 @@ async fn a_transaction_of_one_request_gets_its_first_response_after_its_topics_c
     let engine = open().await;
     CHANGES[1].apply(&engine).await;
     let refused = engine.execute_transaction(&me(), execute_request(1)).await;
-    assert!(matches!(refused, Err(TransactionError::Produce { .. })), "it is new: {refused:?}");
+    assert_matches!(refused, Err(TransactionError::Produce { .. }), "it is new: {refused:?}");
 }
 
 fn execute_request(digest: u8) -> ExecuteRequest {
@@ -243,9 +244,7 @@ async fn the_rest_of_a_request_is_checked_as_new_and_its_error_reports_the_store
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
     let refused = send_with_key(&engine, vec![to(0, "long"), to(1, "long")]).await;
     let Err(ProduceError::Incomplete(why)) = refused else { panic!("{refused:?}") };
-    assert!(
-        matches!(&*why, ProduceError::Records(faults) if matches!(faults[..], [(1, RecordFault::TooLarge { .. })]))
-    );
+    assert_matches!(&*why, ProduceError::Records(faults) if matches!(faults[..], [(1, RecordFault::TooLarge { .. })]));
     let whole = send_with_key(&engine, vec![to(0, "long"), to(1, "b")]).await.expect("the rest is short enough");
     assert_eq!((offsets(&whole), whole.duplicate), (vec![0, 0], false));
     assert_eq!((all(&engine, "t", 0, 0).await.len(), all(&engine, "t", 1, 0).await.len()), (1, 1));
@@ -268,7 +267,7 @@ async fn the_rest_of_a_request_is_rejected_if_each_remaining_partition_has_anoth
     for _ in 0..2 {
         let retried = send(vec![record("", "a"), record("", "b")]).await;
         let refused = retried[0].as_ref().expect_err("it is not stored");
-        assert!(matches!(**refused, StoreError::Occupied(_)), "{refused}");
+        assert_matches!(**refused, StoreError::Occupied(_), "{refused}");
         assert_eq!(retried[1].as_ref().expect("it is stored").offset, Some(Offset(0)));
     }
     // An attempt whose partitions were selected while the other one was running.
@@ -360,12 +359,12 @@ async fn an_epoch_that_was_never_assigned_fences_no_producer() {
     for round in 0..3 {
         for stolen in [ProducerEpoch(epoch.0 + 1), ProducerEpoch(i16::MAX)] {
             let refused = engine.produce(&me(), &name("t"), numbered(stolen, 0)).await;
-            assert!(matches!(refused, Err(ProduceError::UnknownProducer(..))), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::UnknownProducer(..)));
             let bytes = batch((id, stolen, Sequence(0)), &records());
             let request =
                 BatchesRequest { partition: p(0), bytes, acks: Acks::All, expected_offset: None, transaction: None };
             let refused = engine.produce_batches(&me(), &name("t"), request).await;
-            assert!(matches!(refused, Err(ProduceError::Batch { .. })), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::Batch { .. }));
         }
         let produced = engine.produce(&me(), &name("t"), numbered(epoch, round)).await.expect("taken");
         let fault = produced.records[0].as_ref().err();
@@ -380,8 +379,9 @@ async fn an_epoch_that_was_never_assigned_fences_no_producer() {
     }
     let late = engine.produce(&me(), &name("t"), numbered(epoch, 9)).await.expect("taken");
     let fault = late.records[0].as_ref().expect_err("a gap");
-    assert!(
-        matches!(&**fault, StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence { .. }))),
+    assert_matches!(
+        &**fault,
+        StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence { .. })),
         "{fault}"
     );
 }

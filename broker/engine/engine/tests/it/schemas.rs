@@ -1,6 +1,7 @@
 //! Schemas in produces and reads: the two settings, modules, retries, limits, and nodes that lag. Not here: the
 //! registry's calls.
 
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -83,7 +84,7 @@ async fn a_required_schema_checks_the_payload_of_records_and_of_batches() {
         try_alter(&engine, "t", &[("schema.required", json!("value"))]).await.expect("altered");
 
         let in_batch = causes(produce_batch(&engine, &records).await.expect_err("two are wrong"));
-        assert!(matches!(in_batch[..], [(1, SchemaCause::Mismatch { .. }), (3, SchemaCause::NoFrame)]), "{in_batch:?}");
+        assert_matches!(in_batch[..], [(1, SchemaCause::Mismatch { .. }), (3, SchemaCause::NoFrame)], "{in_batch:?}");
         let error = engine.produce(&me(), &name("t"), request(records.to_vec())).await.expect_err("one is wrong");
         assert_eq!(causes(error), in_batch[..1]);
         produce_batch(&engine, &[records[0].clone(), records[2].clone()]).await.expect("both fit");
@@ -123,8 +124,8 @@ async fn a_validator_and_a_partitioner_get_decoded_records() {
     let orders = Orders::register(&engine, "t", OrderForm::Avro).await;
     let records = [orders.record("a", 1), orders.record("a", 2)];
     let error = engine.produce(&me(), &name("t"), request(records.to_vec())).await.expect_err("rejected");
-    assert!(matches!(&error, ProduceError::Records(all) if matches!(all[..], [(1, RecordFault::Rejected { .. })])));
-    assert!(matches!(produce_batch(&engine, &records).await, Err(ProduceError::Rejected { record: 1, .. })));
+    assert_matches!(&error, ProduceError::Records(all) if matches!(all[..], [(1, RecordFault::Rejected { .. })]));
+    assert_matches!(produce_batch(&engine, &records).await, Err(ProduceError::Rejected { record: 1, .. }));
 
     create(&engine, "u", 16, &[("partitioner", json!("module:by-length")), ("schema.required", json!("key"))]).await;
     register(&engine, "u-key", SchemaType::Avro, r#""string""#).await;
@@ -175,7 +176,7 @@ fn the_settings_wait_for_the_upgrade_of_the_last_node() {
         level.store(Feature::Schemas.level(), Ordering::Relaxed);
         for node in [1, 2, 3] {
             let refused = try_alter(&cluster.node(1), "t", &[("schema.required", json!("value"))]).await;
-            assert!(matches!(refused, Err(TopicError::OlderNode(_))), "{refused:?}");
+            assert_matches!(refused, Err(TopicError::OlderNode(_)));
             versions::upgrade(&cluster, node).await;
             cluster.in_sync().await;
         }

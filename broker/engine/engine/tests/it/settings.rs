@@ -1,5 +1,6 @@
 //! The effect of every topic setting and every engine option.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -144,7 +145,7 @@ async fn timestamps_from_the_future_are_rejected_beyond_the_setting() {
     let Err(ProduceError::Records(faults)) = engine.produce(&me(), &name("t"), request_at(101)).await else {
         panic!("too far")
     };
-    assert!(matches!(faults[0].1, RecordFault::Timestamp { max, .. } if max == Timestamp(START.0 + 100)));
+    assert_matches!(faults[0].1, RecordFault::Timestamp { max, .. } if max == Timestamp(START.0 + 100));
     bench.clock.advance(1);
     assert!(engine.produce(&me(), &name("t"), request_at(101)).await.is_ok());
 }
@@ -179,7 +180,7 @@ async fn too_few_replicas_reject_acks_all() {
     let engine = bench.open();
     create(&engine, "t", 1, &[("min.insync.replicas", json!(2))]).await;
     let refused = engine.produce(&me(), &name("t"), request_with(Acks::All)).await;
-    assert!(matches!(refused, Err(ProduceError::NotEnoughReplicas { in_sync: 1, needed: 2 })));
+    assert_matches!(refused, Err(ProduceError::NotEnoughReplicas { in_sync: 1, needed: 2 }));
     assert!(engine.produce(&me(), &name("t"), request_with(Acks::Leader)).await.is_ok());
 }
 
@@ -281,10 +282,10 @@ async fn producing_creates_topics_only_if_that_is_enabled() {
     assert_eq!(offsets(&produce(&engine, "new", vec![record("", "x")]).await), [0]);
     assert_eq!(engine.describe_topic(&me(), &name("new")).expect("there").partition_count, 1);
     let internal = engine.produce(&me(), &name("__modules"), request(vec![record("", "x")])).await;
-    assert!(matches!(internal, Err(ProduceError::Internal(_))));
+    assert_matches!(internal, Err(ProduceError::Internal(_)));
     engine.close().await.expect("closed");
     let refused = bench.open().produce(&me(), &name("newer"), request(vec![record("", "x")])).await;
-    assert!(matches!(refused, Err(ProduceError::NotFound(_))));
+    assert_matches!(refused, Err(ProduceError::NotFound(_)));
 }
 
 #[tokio::test]
@@ -294,10 +295,10 @@ async fn a_produce_that_is_rejected_creates_no_topic() {
     let topic = name("new");
     let expecting = ProduceRequest { expected_offset: Some(Offset(5)), ..request(vec![record("", "x")]) };
     let produced = engine.produce(&me(), &topic, expecting).await.expect("judged");
-    assert!(matches!(
+    assert_matches!(
         *produced.records[0].clone().expect_err("another offset"),
         StoreError::Partition(PartitionError::Rejected(_))
-    ));
+    );
     for records in [vec![to(3, "x")], vec![record("", &"x".repeat(2 << 20))], Vec::new()] {
         engine.produce(&me(), &topic, request(records)).await.expect_err("refused");
     }

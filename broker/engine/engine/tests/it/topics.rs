@@ -1,5 +1,6 @@
 //! Topics: created, listed, altered, truncated, deleted; partitions that retire and come back.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use levada_api::PartitionState;
@@ -46,14 +47,14 @@ async fn an_invalid_topic_is_rejected_with_the_reason() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
-    assert!(matches!(creation_error(&engine, "t", 1, &[]).await, TopicError::Exists(_)));
-    assert!(matches!(creation_error(&engine, "__processor.t", 1, &[]).await, TopicError::Reserved(_)));
-    assert!(matches!(creation_error(&engine, "u", 0, &[]).await, TopicError::PartitionCount { got: 0, max: 10_000 }));
-    assert!(matches!(creation_error(&engine, "u", 10_001, &[]).await, TopicError::PartitionCount { .. }));
+    assert_matches!(creation_error(&engine, "t", 1, &[]).await, TopicError::Exists(_));
+    assert_matches!(creation_error(&engine, "__processor.t", 1, &[]).await, TopicError::Reserved(_));
+    assert_matches!(creation_error(&engine, "u", 0, &[]).await, TopicError::PartitionCount { got: 0, max: 10_000 });
+    assert_matches!(creation_error(&engine, "u", 10_001, &[]).await, TopicError::PartitionCount { .. });
     let unknown = creation_error(&engine, "u", 1, &[("retention", json!(1))]).await;
-    assert!(matches!(unknown, TopicError::Config(ConfigError::Unknown { .. })));
+    assert_matches!(unknown, TopicError::Config(ConfigError::Unknown { .. }));
     let invalid = creation_error(&engine, "u", 1, &[("retention.ms", json!(-5))]).await;
-    assert!(matches!(invalid, TopicError::Config(ConfigError::Invalid { .. })));
+    assert_matches!(invalid, TopicError::Config(ConfigError::Invalid { .. }));
     assert_eq!(engine.stats().topics, 1);
 }
 
@@ -98,12 +99,12 @@ async fn a_change_increments_the_version_and_is_rejected_at_another_one() {
     let altered = engine.alter_topic(&me(), &name("t"), change.clone()).await.expect("altered");
     assert_eq!((altered.version, altered.config), (2, set(&[("segment.ms", json!(7))])));
     let refused = engine.alter_topic(&me(), &name("t"), change).await.expect_err("another version");
-    assert!(matches!(refused, TopicError::VersionMismatch { version: 2, .. }));
+    assert_matches!(refused, TopicError::VersionMismatch { version: 2, .. });
     let nothing = engine.alter_topic(&me(), &name("t"), AlterTopic::default()).await.expect("altered");
     assert_eq!(nothing.version, 2, "nothing has changed");
     let unknown = BTreeMap::from([("retention".to_owned(), None)]);
     let refused = engine.alter_topic(&me(), &name("t"), AlterTopic { config: unknown, ..AlterTopic::default() }).await;
-    assert!(matches!(refused, Err(TopicError::Config(ConfigError::Unknown { .. }))));
+    assert_matches!(refused, Err(TopicError::Config(ConfigError::Unknown { .. })));
     drop(engine);
     assert_eq!(bench.open().describe_topic(&me(), &name("t")).expect("there").version, 2);
 }
@@ -149,7 +150,7 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
     engine.run_maintenance().await;
     let emptied = engine.describe_topic(&me(), &name("t")).expect("there");
     assert_eq!(states(&emptied), [(0, Active)], "retention has emptied them");
-    assert!(matches!(fetch(&engine, "t", 1, StartPosition::Earliest).await, Err(FetchError::NoPartition { .. })));
+    assert_matches!(fetch(&engine, "t", 1, StartPosition::Earliest).await, Err(FetchError::NoPartition { .. }));
     drop(engine);
     engine = bench.open();
     let altered = alter(&engine, 4).await;
@@ -165,10 +166,10 @@ async fn surplus_partitions_retire_are_dropped_when_empty_and_come_back_at_their
     drop(engine);
     engine = bench.open();
     assert_eq!(all(&engine, "t", 1, 3).await, [(3, "g".to_owned())]);
-    assert!(matches!(
+    assert_matches!(
         fetch(&engine, "t", 1, StartPosition::Offset(Offset(0))).await,
         Err(FetchError::BelowStart { log_start_offset: Offset(3), .. })
-    ));
+    );
 }
 
 #[test]
@@ -222,17 +223,14 @@ async fn truncation_is_checked_whole_and_moves_log_starts_durably() {
         let offsets = offsets.iter().map(|(partition, before)| (p(*partition), Offset(*before))).collect();
         engine.truncate_topic(&me(), &name("t"), offsets).await
     };
-    assert!(matches!(truncate(&[(0, 1), (1, 4)]).await, Err(TopicError::BeyondEnd { .. })));
-    assert!(matches!(truncate(&[(0, 1), (2, 0)]).await, Err(TopicError::NoPartition { .. })));
-    assert!(matches!(truncate(&[(0, 1), (0, 2)]).await, Err(TopicError::Repeated(_))));
+    assert_matches!(truncate(&[(0, 1), (1, 4)]).await, Err(TopicError::BeyondEnd { .. }));
+    assert_matches!(truncate(&[(0, 1), (2, 0)]).await, Err(TopicError::NoPartition { .. }));
+    assert_matches!(truncate(&[(0, 1), (0, 2)]).await, Err(TopicError::Repeated(_)));
     assert_eq!(all(&engine, "t", 0, 0).await.len(), 3, "nothing was touched");
     let done = truncate(&[(0, 2), (1, 3)]).await.expect("truncated");
     assert_eq!(done.iter().map(|t| t.log_start_offset.0).collect::<Vec<_>>(), [2, 3]);
     assert_eq!(truncate(&[(0, 1)]).await.expect("done")[0].log_start_offset, Offset(2), "never back");
-    assert!(matches!(
-        fetch(&engine, "t", 0, StartPosition::Offset(Offset(1))).await,
-        Err(FetchError::BelowStart { .. })
-    ));
+    assert_matches!(fetch(&engine, "t", 0, StartPosition::Offset(Offset(1))).await, Err(FetchError::BelowStart { .. }));
     drop(engine);
     let engine = bench.open();
     assert_eq!(all(&engine, "t", 0, 2).await, [(2, "c".to_owned())]);
@@ -249,7 +247,7 @@ async fn a_deleted_topic_is_gone_with_its_files_and_its_name_is_free() {
     assert!(disk.paths().iter().any(|path| path.contains(&id)));
     engine.delete_topic(&me(), &name("t")).await.expect("deleted");
     assert!(!disk.paths().iter().any(|path| path.contains(&id)));
-    assert!(matches!(engine.delete_topic(&me(), &name("t")).await, Err(TopicError::NotFound(_))));
+    assert_matches!(engine.delete_topic(&me(), &name("t")).await, Err(TopicError::NotFound(_)));
     let new = create(&engine, "t", 1, &[]).await;
     assert_ne!(new.id, old.id);
     assert!(all(&engine, "t", 0, 0).await.is_empty());
@@ -276,7 +274,7 @@ async fn appends_during_a_deletion_get_a_response() {
     deletion.await.expect("deleted").expect("deleted");
     match &held.await.expect("answered").records[0] {
         Ok(_) => {}
-        Err(fault) => assert!(matches!(**fault, StoreError::Partition(PartitionError::TopicDeleted))),
+        Err(fault) => assert_matches!(**fault, StoreError::Partition(PartitionError::TopicDeleted)),
     }
 }
 
@@ -285,9 +283,9 @@ async fn internal_topics_cannot_be_changed() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let own = name("__consumer_offsets");
-    assert!(matches!(engine.delete_topic(&me(), &own).await, Err(TopicError::Internal(_))));
-    assert!(matches!(engine.alter_topic(&me(), &own, AlterTopic::default()).await, Err(TopicError::Internal(_))));
-    assert!(matches!(engine.truncate_topic(&me(), &own, Vec::new()).await, Err(TopicError::Internal(_))));
+    assert_matches!(engine.delete_topic(&me(), &own).await, Err(TopicError::Internal(_)));
+    assert_matches!(engine.alter_topic(&me(), &own, AlterTopic::default()).await, Err(TopicError::Internal(_)));
+    assert_matches!(engine.truncate_topic(&me(), &own, Vec::new()).await, Err(TopicError::Internal(_)));
 }
 
 /// Checks a change of topics with a disk failure and a power cut at each of its steps.

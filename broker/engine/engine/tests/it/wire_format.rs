@@ -1,6 +1,7 @@
 //! Which `wire.format` a topic has. Not here: the bytes of each format, which the tests of the converter and of REST
 //! Proxy have.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -28,7 +29,7 @@ fn an_older_topic_keeps_its_format_until_it_is_set() {
             assert_eq!(of_missing, WireFormat::Legacy);
             create(&cluster.node(1), &format!("old{node}"), 1, &[]).await;
             let refused = alter(&cluster.node(1), "old1", Some("confluent")).await;
-            assert!(matches!(refused, Err(TopicError::OlderNode(_))), "{refused:?}");
+            assert_matches!(refused, Err(TopicError::OlderNode(_)));
             versions::upgrade(&cluster, node).await;
             cluster.in_sync().await;
         }

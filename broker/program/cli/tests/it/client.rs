@@ -1,5 +1,6 @@
 //! The client with a real broker, also the requests that no command uses.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
@@ -93,7 +94,7 @@ fn streams_and_batches_are_written_and_read() {
         while let Some(result) = results.next().await {
             last = Some(result.expect("a valid line"));
         }
-        assert!(matches!(last, Some(LineAnswer::Done { done: true, accepted: 2000, refused: 0, .. })), "{last:?}");
+        assert_matches!(last, Some(LineAnswer::Done { done: true, accepted: 2000, refused: 0, .. }));
         let all = FetchQuery { max_records: Some(10_000), ..FetchQuery::default() };
         let read = client.fetch_stream("t", 0, &all).await.expect("it is read");
         let values: Vec<_> = read.map(|record| record.expect("a record").value.expect("a value")).collect().await;
@@ -161,7 +162,7 @@ fn a_producer_keeps_the_order_and_a_follower_reads_all() {
         }
         let cursor = follow.cursor().expect("it has one").to_owned();
         let placed = client.produce("t", &[NewRecord::text("next")], AcksWord::All).await.expect("it is stored");
-        assert!(matches!(&placed.records[0], Placement::Placed(placed) if placed.offset == Some(100)));
+        assert_matches!(&placed.records[0], Placement::Placed(placed) if placed.offset == Some(100));
         let FollowEvent::Record(record) = client.follow("t", &cursor).next().await.expect("the next event") else {
             panic!("a record")
         };

@@ -1,5 +1,7 @@
 //! `levada produce` with a table and a schema, and the warnings of `levada schema`.
 
+use std::assert_matches;
+
 use serde_json::json;
 
 use crate::program::{Printed, Server};
@@ -19,10 +21,8 @@ fn the_schema_types_the_cells_and_each_bad_line_gets_its_own_reason() {
     let table = "ID,Zip,kind\nfirst,1,TRUE\n9007199254740993,10115,TRUE\nthird,3,TRUE\n";
     let printed = pipe(&server, "produce t --format csv --linger-ms 1000", table);
     let lines: Vec<_> = printed.err.lines().collect();
-    assert!(
-        matches!(lines[..], [a, b] if a.contains("first") && !a.contains("third") && !b.contains("first")),
-        "{lines:?}"
-    );
+    assert_matches!(lines[..], [a, b] if a.contains("first") && !a.contains("third") && !b.contains("first"),
+        "{lines:?}");
     let stored = pipe(&server, "consume t --output ndjson", "").json();
     assert_eq!(stored["value"], json!({ "id": 9_007_199_254_740_993_u64, "zip": "10115", "kind": "TRUE" }));
 }

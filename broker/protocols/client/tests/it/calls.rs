@@ -1,5 +1,6 @@
 //! Single requests: what is sent, how the response is parsed, and the texts of errors.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -56,11 +57,9 @@ async fn the_response_of_another_program_is_unexpected() {
     let page = Reply::Body(404, "text/html", "<h1>\n\u{1b}[2Jnginx</h1>".into());
     let (_script, client) = client(vec![page, Reply::json("[]")]).await;
     let error = client.topic("t").await.expect_err("it is another program");
-    assert!(
-        matches!(&error, ClientError::Unexpected { status: 404, detail, .. } if detail == "<h1> [2Jnginx</h1>"),
-        "{error}"
-    );
-    assert!(matches!(client.topic("t").await, Err(ClientError::Unexpected { status: 200, .. })));
+    assert_matches!(&error, ClientError::Unexpected { status: 404, detail, .. } if detail == "<h1> [2Jnginx</h1>",
+        "{error}");
+    assert_matches!(client.topic("t").await, Err(ClientError::Unexpected { status: 200, .. }));
 }
 
 #[tokio::test]
@@ -98,9 +97,9 @@ async fn each_record_of_a_stream_has_its_result() {
     let records = [r#"{"a": 1.0}"#, "[\n]"].map(|text| NewRecord::json(text).expect("it is JSON"));
     let answers = client.produce_stream("t", stream::iter(records), AcksWord::Leader).await.expect("it is accepted");
     let answers: Vec<_> = answers.map(|answer| answer.expect("a valid line")).collect().await;
-    assert!(matches!(answers[0], LineAnswer::Stored { line: 1, partition: 0, offset: Some(4) }));
-    assert!(matches!(answers[1], LineAnswer::Stored { line: 2, offset: None, .. }));
-    assert!(matches!(answers[2], LineAnswer::Done { done: true, accepted: 2, refused: 0, .. }));
+    assert_matches!(answers[0], LineAnswer::Stored { line: 1, partition: 0, offset: Some(4) });
+    assert_matches!(answers[1], LineAnswer::Stored { line: 2, offset: None, .. });
+    assert_matches!(answers[2], LineAnswer::Done { done: true, accepted: 2, refused: 0, .. });
     let request = &server.requests()[0];
     assert!(request.line.starts_with("POST /v1/topics/t/records?acks=leader "), "{}", request.line);
     assert_eq!(request.header("content-type"), Some("application/x-ndjson"));
@@ -152,7 +151,7 @@ async fn a_response_without_a_result_for_each_record_is_an_error() {
     let (_script, client) = client(vec![Reply::json(r#"{"records":[]}"#)]).await;
     let record = NewRecord::text("x");
     let error = client.produce("t", &[record], AcksWord::All).await.expect_err("the result is missing");
-    assert!(matches!(error, ClientError::Unexpected { .. }), "{error}");
+    assert_matches!(error, ClientError::Unexpected { .. }, "{error}");
 }
 
 /// On a busy machine the server needs minutes to compile CPython.
@@ -166,6 +165,6 @@ async fn a_request_that_compiles_a_module_may_wait_longer() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(600)).await;
     let listed = list.await.expect("it ends");
-    assert!(matches!(listed, Err(ClientError::Broken { .. })), "{listed:?}");
+    assert_matches!(listed, Err(ClientError::Broken { .. }));
     assert!(!put.is_finished(), "it waits on");
 }

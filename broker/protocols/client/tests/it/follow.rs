@@ -1,5 +1,7 @@
 //! Live records over several connections: none is repeated or left out.
 
+use std::assert_matches;
+
 use levada_api::{ErrorCode, Problem};
 use levada_client::{Client, FollowEvent};
 
@@ -70,7 +72,7 @@ async fn an_error_that_is_not_retryable_ends_it() {
     let stream = record(0, "c1") + &format!("event: problem\ndata: {gone}\n\n");
     let server = FakeServer::new(vec![Reply::Events(stream)], |_| Reply::HangUp).await;
     let mut follow = Client::new(&server.url).expect("a valid address").follow("t", "earliest");
-    assert!(matches!(follow.next().await, Ok(FollowEvent::Record(_))));
+    assert_matches!(follow.next().await, Ok(FollowEvent::Record(_)));
     assert_eq!(follow.cursor(), Some("c1"));
     let error = follow.next().await.expect_err("the topic is gone");
     assert_eq!(error.problem().map(|problem| problem.code), Some(ErrorCode::CursorGone));

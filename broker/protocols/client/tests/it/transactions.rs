@@ -1,5 +1,6 @@
 //! Transactions: what is sent, and what is retried.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_api::{Effect, ErrorCode, Problem, TransactionOffsets};
@@ -100,10 +101,10 @@ async fn a_request_without_a_sequence_number_is_not_retried() {
     let (server, mut producer) = producer(vec![begun("1"), Reply::HangUp]).await;
     let mut open = producer.begin().await.expect("it begins");
     let error = open.produce("t", &[NewRecord::text("a")]).await.expect_err("the result is unknown");
-    assert!(matches!(error, ClientError::Broken { .. }), "{error}");
+    assert_matches!(error, ClientError::Broken { .. }, "{error}");
     assert_eq!(server.requests()[2].header("producer-sequence"), None);
-    assert!(matches!(open.produce("t", &one("b")).await, Err(ClientError::OnlyAbort { .. })));
-    assert!(matches!(open.commit().await, Err(ClientError::OnlyAbort { .. })));
+    assert_matches!(open.produce("t", &one("b")).await, Err(ClientError::OnlyAbort { .. }));
+    assert_matches!(open.commit().await, Err(ClientError::OnlyAbort { .. }));
     assert_eq!(server.requests().len(), 3, "no more requests");
 }
 
@@ -131,9 +132,9 @@ async fn after_a_dropped_call_a_transaction_can_only_be_aborted() {
             drop_after(&server, 4, open.add_offsets(&offsets)).await;
         }
         // The server may have stored the dropped records with the next sequence number.
-        assert!(matches!(open.produce("t", &one("b")).await, Err(ClientError::OnlyAbort { .. })));
-        assert!(matches!(open.add_offsets(&offsets).await, Err(ClientError::OnlyAbort { .. })));
-        assert!(matches!(open.commit().await, Err(ClientError::OnlyAbort { .. })));
+        assert_matches!(open.produce("t", &one("b")).await, Err(ClientError::OnlyAbort { .. }));
+        assert_matches!(open.add_offsets(&offsets).await, Err(ClientError::OnlyAbort { .. }));
+        assert_matches!(open.commit().await, Err(ClientError::OnlyAbort { .. }));
         assert_eq!(server.requests().len(), 4, "no more requests");
         let mut next = producer.begin().await.expect("the next one");
         next.produce("t", &one("b")).await.expect("it is stored");
@@ -179,7 +180,7 @@ async fn a_transaction_continues_if_no_record_of_a_request_was_stored() {
     assert_eq!(server.requests()[3].header("producer-sequence"), Some("0"));
     let both = [NewRecord::text("a"), NewRecord::text("b")];
     assert_eq!(code(&open.produce("t", &both).await.expect_err("one of the two")), Some(ErrorCode::PartitionRetiring));
-    assert!(matches!(open.commit().await, Err(ClientError::OnlyAbort { .. })));
+    assert_matches!(open.commit().await, Err(ClientError::OnlyAbort { .. }));
 }
 
 #[tokio::test]

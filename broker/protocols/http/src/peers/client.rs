@@ -226,6 +226,8 @@ fn maybe_sent(error: impl ToString) -> PeerError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpSocket};
 
@@ -242,7 +244,7 @@ mod tests {
         let bound = TcpSocket::new_v4().expect("a socket");
         bound.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
         assert_eq!(error_of_call_to(bound.local_addr().expect("it is bound")).await, PeerError::Refused);
-        assert!(matches!(error_of_call_to("no address").await, PeerError::NotSent(_)));
+        assert_matches!(error_of_call_to("no address").await, PeerError::NotSent(_));
     }
 
     #[tokio::test]

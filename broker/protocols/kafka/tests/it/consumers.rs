@@ -1,5 +1,6 @@
 //! Groups with the protocol of KIP-848, and which kinds of members share a group.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{AssignorName, GroupError, GroupStart, JoinGroup, Membership};
@@ -105,7 +106,7 @@ async fn classic_members_share_a_group_with_no_other_kind() {
     let mut client = broker.client().await;
     let joined = classic::join_alone(&mut client, 3, &classic::join("")).await;
     assert_eq!(client.call(&join()).await.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
-    assert!(matches!(join_natively(&broker).await, Err(GroupError::InconsistentProtocol)));
+    assert_matches!(join_natively(&broker).await, Err(GroupError::InconsistentProtocol));
     client.call(&classic::leave(&joined.member_id, None)).await;
     until_assigned(&mut client, join(), 1).await;
     assert_eq!(client.call_in(3, &classic::join("")).await.error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);

@@ -2,6 +2,7 @@
 
 mod stateful;
 
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -124,6 +125,6 @@ async fn two_dry_runs_work_at_once_while_many_wait_and_the_rest_are_rejected() {
     let running = host.0.waiting.load(Ordering::SeqCst);
     host.hold(false);
     assert_eq!(running, 2);
-    assert!(matches!(rejected, Ok(Some(Ok(Err(ProcessorError::Busy { .. }))))), "{rejected:?}");
+    assert_matches!(rejected, Ok(Some(Ok(Err(ProcessorError::Busy { .. })))));
     assert!(runs.join_all().await.iter().all(|tried| tried.as_ref().is_ok_and(|tried| tried.rows.len() == 1)));
 }

@@ -1,5 +1,6 @@
 //! Failures of records and of the module host.
 
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 
 use levada_engine::StartPosition;
@@ -143,7 +144,7 @@ async fn a_processor_waits_for_a_busy_host_and_loses_nothing() {
     let (engine, host) = holding(&["a"]).await;
     host.0.busy.store(true, Ordering::SeqCst);
     let refused = engine.processors.put_processor(&me(), &called(P), spec(vec![transform("f")])).await;
-    assert!(matches!(refused, Err(ProcessorError::Busy { .. })), "the document cannot be checked: {refused:?}");
+    assert_matches!(refused, Err(ProcessorError::Busy { .. }), "the document cannot be checked: {refused:?}");
     host.0.busy.store(false, Ordering::SeqCst);
     put(&engine, spec(vec![transform("f")])).await;
     caught_up(&engine).await;

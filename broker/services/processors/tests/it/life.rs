@@ -1,5 +1,6 @@
 //! The life cycle of a processor.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -65,7 +66,7 @@ async fn modules_and_filters_follow_one_another_in_one_call_for_many_small_batch
     let uses = engine.module(&me(), &modules::named("f")).await.expect("there").used_by;
     assert_eq!(uses, [ModuleUse::Processor(called(P))]);
     let refused = engine.delete_module(&me(), &modules::named("f")).await;
-    assert!(matches!(refused, Err(ModuleError::InUse { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::InUse { .. }));
     engine.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     engine.delete_module(&me(), &modules::named("f")).await.expect("nothing uses it");
 }
@@ -118,7 +119,7 @@ async fn a_deleted_processor_leaves_no_positions_unless_they_are_kept() {
     caught_up(&engine).await;
     engine.processors.delete_processor(&me(), &called(P), true).await.expect("deleted");
     let gone = engine.processors.processor(&me(), &called(P)).await;
-    assert!(matches!(gone, Err(ProcessorError::NotFound(_))), "{gone:?}");
+    assert_matches!(gone, Err(ProcessorError::NotFound(_)));
     produce(&engine, "in", vec![record("k", "b")]).await;
     assert!(put(&engine, spec(vec![])).await.1, "it is new");
     caught_up(&engine).await;
@@ -141,17 +142,17 @@ async fn users_can_read_the_group_of_a_processor_but_not_change_it() {
     let described = engine.describe_group(&me(), &group()).await.expect("there");
     assert_eq!((described.offsets[0].committed, described.offsets[0].lag), (1, 0));
     let refused = engine.delete_group(&me(), &group()).await;
-    assert!(matches!(refused, Err(levada_engine::GroupError::Internal(_))), "{refused:?}");
+    assert_matches!(refused, Err(levada_engine::GroupError::Internal(_)));
     let commit = levada_engine::OffsetCommit {
         topic: name("in"),
         partition: PartitionIndex(0),
         offset: StartPosition::Earliest,
     };
     let refused = engine.commit_group_offsets(&me(), &group(), vec![commit], false).await;
-    assert!(matches!(refused, Err(levada_engine::GroupError::Internal(_))), "{refused:?}");
+    assert_matches!(refused, Err(levada_engine::GroupError::Internal(_)));
     let id = levada_model::TransactionalId::new("__processor.p.x.0").expect("an id");
     let refused = engine.init_transactional_producer(&me(), &id, 1_000).await;
-    assert!(matches!(refused, Err(levada_engine::TransactionError::ReservedId)), "{refused:?}");
+    assert_matches!(refused, Err(levada_engine::TransactionError::ReservedId));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Pauses, resets, new documents and new versions, while records arrive.
 
+use std::assert_matches;
+
 use levada_engine::{ModuleError, StartPosition};
 use levada_fake_host::{HostHandle, module};
 use levada_harness::{Bench, Node, create, modules, produce, record, to};
@@ -45,7 +47,7 @@ async fn only_a_stopped_processor_can_be_reset() {
     produce(&engine, "in", vec![to(0, "a"), to(0, "b"), to(1, "c")]).await;
     caught_up(&engine).await;
     let refused = reset(&engine, StartPosition::Earliest, true).await;
-    assert!(matches!(refused, Err(ProcessorError::Running)), "{refused:?}");
+    assert_matches!(refused, Err(ProcessorError::Running));
     pause(&engine, true).await;
     assert_eq!(reset(&engine, StartPosition::Tail(1), true).await.expect("tried"), [1, 0]);
     let positions: Vec<_> = info(&engine).await.tasks.iter().map(|task| task.position).collect();
@@ -139,7 +141,7 @@ async fn a_version_that_a_step_cannot_use_is_not_activated() {
     put(&engine, spec(vec![transform("f")])).await;
     for other in [module(&["partitioner"], json!({})), module(&["transform"], json!({"refuses": true}))] {
         let refused = engine.put_module(&me(), &modules::named("f"), other, true).await;
-        assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::Config { .. }));
     }
     produce(&engine, "in", vec![record("k", "a")]).await;
     caught_up(&engine).await;

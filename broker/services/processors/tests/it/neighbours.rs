@@ -1,5 +1,6 @@
 //! Waiting processors: what they report, and their effect on other processors.
 
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 
 use levada_engine::{StartPosition, TopicError};
@@ -208,7 +209,7 @@ async fn a_sink_deleted_during_a_batch_is_not_created_again() {
     let (reason, _) = failed(&engine).await;
     assert!(reason.contains("out"), "{reason}");
     let gone = engine.describe_topic(&me(), &name("out"));
-    assert!(matches!(gone, Err(TopicError::NotFound(_))), "{gone:?}");
+    assert_matches!(gone, Err(TopicError::NotFound(_)));
     assert_eq!(info(&engine).await.tasks[0].position, 0, "the record is not lost");
 }
 

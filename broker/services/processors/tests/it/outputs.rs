@@ -1,5 +1,6 @@
 //! Transforms in a processor: their named outputs, their limit of records, and their seeds.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_fake_host::{HostHandle, module};
@@ -110,7 +111,7 @@ fn the_new_fields_for_modules_wait_for_the_upgrade_of_all_nodes() {
             json!({"row": {"columns": "n INT"}, "steps": [{"call": call}]}),
         ] {
             let result = engine.processors.put_processor(&me(), &called(P), parsed(&document)).await;
-            assert!(matches!(result, Err(ProcessorError::OlderNode(_))), "{document}: {result:?}");
+            assert_matches!(result, Err(ProcessorError::OlderNode(_)), "{document}: {result:?}");
         }
         put(&engine, parsed(&json!({"steps": [{"transform": {"module": "f"}}]}))).await;
     });

@@ -1,5 +1,6 @@
 //! Modules with rules from a topic. The stateful module of these tests writes the rules that each record sees.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -92,7 +93,7 @@ async fn seen(engine: &Node) -> String {
 async fn assert_stops_until_mended(engine: &Node, text: &str, mend: impl Future<Output = ()>) {
     pass(CHECKS).await;
     let state = info(engine).await.state;
-    assert!(matches!(&state, ProcessorState::Failed { reason, .. } if reason.contains(text)), "{text}: {state:?}");
+    assert_matches!(&state, ProcessorState::Failed { reason, .. } if reason.contains(text), "{text}: {state:?}");
     let before = out(engine, "out", 0).await.len();
     send(engine).await;
     pass(CHECKS).await;
@@ -211,7 +212,7 @@ fn a_processor_that_is_reset_in_a_cluster_still_continues_when_its_rules_are_men
         client.processors.reset_processor(&me(), &called(P), RESET).await.expect("it is reset");
         // Windows begin at the positions, which move as soon as the rules are mended.
         let refused = client.processors.put_processor(&me(), &called(P), document()).await;
-        assert!(matches!(refused, Err(ProcessorError::StateConflict { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ProcessorError::StateConflict { .. }));
         assert_stops_until_mended(&client, "the test asked for it", write(&client, tombstone("bad"))).await;
     });
 }
@@ -246,7 +247,7 @@ fn a_login_without_the_rules_is_told_so_and_a_reset_does_not_prolong_its_denial(
 
         engine.produce(&operator, &name("rules"), request(vec![tombstone("bad")])).await.expect("it is stored");
         let state = processors.set_owner(&operator, &called(P), "ada").await.expect("she owns it").state;
-        assert!(matches!(state, ProcessorState::Failed { .. }), "{state:?}");
+        assert_matches!(state, ProcessorState::Failed { .. });
         processors.reset_processor(&operator, &called(P), RESET).await.expect("it is reset");
         grant_to_ada(&engine, ResourceKind::Topic, "rules", &[Operation::Read]).await;
         pass(CHECKS).await;
@@ -362,10 +363,7 @@ fn a_document_with_rules_waits_for_an_older_node() {
         let cluster = cluster.await;
         for spec in [document(), with_step()] {
             let refused = cluster.node(2).processors.put_processor(&me(), &called(P), spec).await;
-            assert!(
-                matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. }))),
-                "{refused:?}"
-            );
+            assert_matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })));
         }
     });
 }

@@ -1,5 +1,6 @@
 //! Modules that are too slow for a large call, their time limits, and modules with the same bytes.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_engine::ModuleError;
@@ -76,7 +77,7 @@ async fn a_running_processor_gets_new_time_limits_up_to_the_maximum() {
     engine.limit_module(&me(), &named("f"), None, Some(2_000)).await.expect("it is allowed");
     for ms in [9, 5_001] {
         let refused = engine.limit_module(&me(), &named("f"), Some(ms), None).await;
-        assert!(matches!(refused, Err(ModuleError::TimeLimit { field: "record_ms", .. })), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::TimeLimit { field: "record_ms", .. }));
     }
     send(&engine, "in", 1).await;
     counted(&engine, 1).await;

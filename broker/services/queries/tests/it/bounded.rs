@@ -1,5 +1,7 @@
 //! Bounded queries: their lines, their fields, and what they say about records that they cannot use.
 
+use std::assert_matches;
+
 use levada_api::SqlRequest;
 use levada_fake_host::module;
 use levada_harness::me;
@@ -67,11 +69,9 @@ fn groups_get_the_rows_of_all_partitions_in_the_order_of_time() {
         assert_eq!(rows_of(&lines), wanted.collect::<Vec<_>>());
         let bad = &node.rows("SELECT ROWOFFSET AS o, ROWPARTITION AS p FROM t WHERE n = 2001").await[0];
         let place = format!("offset {} of t partition {}", bad["o"], bad["p"]);
-        assert!(
-            matches!(warnings_of(&lines)[..], [warning] if warning.contains(&place)),
+        assert_matches!(warnings_of(&lines)[..], [warning] if warning.contains(&place),
             "{place}: {:?}",
-            warnings_of(&lines)
-        );
+            warnings_of(&lines));
     });
 }
 
@@ -166,10 +166,8 @@ fn a_query_sees_earlier_writes_through_all_writers_or_says_that_it_may_not() {
         node.write("quakes", &[("", r#"{"mag":9}"#, 9)]).await;
         let lines = node.sql("SELECT n FROM total").await;
         assert_eq!(rows_of(&lines), [json!({"n": 3})]);
-        assert!(
-            matches!(warnings_of(&lines)[..], [warning] if warning.contains("processor big is paused")),
-            "{lines:?}"
-        );
+        assert_matches!(warnings_of(&lines)[..], [warning] if warning.contains("processor big is paused"),
+            "{lines:?}");
         let at_once = node.try_sql(&me(), SqlRequest { wait_ms: Some(0), ..sql_request("SELECT n FROM total") }).await;
         assert!(warnings_of(&at_once.unwrap()).is_empty());
     });
@@ -223,7 +221,7 @@ fn the_fields_of_a_request_are_checked_and_a_parameter_is_only_a_value() {
         ];
         for (wanted, request) in cases {
             let cause = node.try_sql(&me(), request).await.expect_err(wanted).cause;
-            assert!(matches!(cause, QueryCause::Field { field, .. } if field == wanted), "{wanted}: {cause:?}");
+            assert_matches!(cause, QueryCause::Field { field, .. } if field == wanted, "{wanted}: {cause:?}");
         }
     });
 }

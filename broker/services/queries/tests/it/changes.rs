@@ -5,6 +5,8 @@ mod mistakes;
 mod races;
 mod retries;
 
+use std::assert_matches;
+
 use levada_engine::StartPosition;
 use levada_harness::schemas::{AVRO_ORDER, OrderForm, Orders, framed, register};
 use levada_harness::{fetch, produce, simulate};
@@ -154,7 +156,7 @@ fn a_row_keeps_its_schema_unless_that_lacks_the_column() {
         assert_eq!(last_record(&node, "avro", 0).await.0.value.unwrap(), framed(first, &[2, b'x', 6]));
         node.sql("UPDATE avro SET m = n").await;
         assert_eq!(last_record(&node, "avro", 0).await.0.value.unwrap(), framed(second, &[2, b'x', 6, 6]));
-        assert!(matches!(node.error("UPDATE avro SET k = NULL").await.cause, QueryCause::Produce(_)));
+        assert_matches!(node.error("UPDATE avro SET k = NULL").await.cause, QueryCause::Produce(_));
     });
 }
 
@@ -165,7 +167,7 @@ fn an_error_after_some_rows_says_how_many_are_changed() {
         let rows = vec![in_partition(0, "a", "{}", 1), in_partition(1, "b", "7", 1)];
         produce(&node, "t", rows).await;
         let error = node.error("UPDATE t SET n = 1").await;
-        assert!(matches!(error.cause, QueryCause::EndedEarly { rows: 1, .. }), "{error}");
+        assert_matches!(error.cause, QueryCause::EndedEarly { rows: 1, .. }, "{error}");
     });
 }
 

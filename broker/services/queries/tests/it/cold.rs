@@ -1,5 +1,6 @@
 //! Queries over records that only the store has.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,8 +38,9 @@ fn without_the_store_a_query_fails_or_waits_and_with_it_all_have_the_cold_record
 
         bucket.set_faults(Faults { is_down: true, ..Faults::default() });
         let error = node.error("SELECT SUM(n) AS total FROM s").await;
-        assert!(
-            matches!(error.cause, QueryCause::Fetch(FetchError::Store(ColdReadError::Unavailable { .. }))),
+        assert_matches!(
+            error.cause,
+            QueryCause::Fetch(FetchError::Store(ColdReadError::Unavailable { .. })),
             "{error:?}"
         );
         let request =

@@ -4,6 +4,7 @@
 mod equalities;
 mod spellings;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{Election, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
@@ -314,7 +315,7 @@ fn a_wrong_value_in_another_column_warns_only_the_queries_that_select_its_record
                    WHERE h.product > 0 AND h.shop =";
         for (shop, column) in [(1, "for product"), (2, "for price")] {
             let lines = node.sql(&format!("{sql} {shop}")).await;
-            assert!(matches!(warnings_of(&lines)[..], [only] if only.contains(column)), "{lines:?}");
+            assert_matches!(warnings_of(&lines)[..], [only] if only.contains(column), "{lines:?}");
         }
     });
 }

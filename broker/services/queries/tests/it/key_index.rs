@@ -1,5 +1,6 @@
 //! Look-ups and scans through the key index, against a map.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -221,6 +222,6 @@ fn after_an_unclean_election_the_index_is_built_again_and_a_push_query_ends() {
         produce(&node, "t", vec![in_partition(partition, "b", "new", 1), in_partition(partition, "c", "x", 1)]).await;
         assert_eq!((look_up(&node, "t", "a").await, look_up(&node, "t", "b").await.as_deref()), (None, Some("new")));
         let error = live.error().await;
-        assert!(matches!(&error.cause, QueryCause::Busy(detail) if detail.contains("unclean election")), "{error:?}");
+        assert_matches!(&error.cause, QueryCause::Busy(detail) if detail.contains("unclean election"), "{error:?}");
     });
 }

@@ -1,5 +1,6 @@
 //! Key indexes that exceed their memory, and continue in a file.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -221,7 +222,7 @@ fn a_damaged_file_ends_its_scans_and_is_built_again() {
         let mut running = begin_scan(&node, "SELECT v FROM t").await;
         zero_file(&cluster);
         let error = running.error().await;
-        assert!(matches!(error.cause, QueryCause::IndexFailed { .. }), "{error:?}");
+        assert_matches!(error.cause, QueryCause::IndexFailed { .. }, "{error:?}");
         assert!(scan(&node).await == rows(0..KEYS, 0));
 
         zero_file(&cluster);
@@ -242,7 +243,7 @@ fn a_low_or_full_disk_refuses_only_an_index_that_must_be_written() {
         let kept = files(&cluster);
         // The node has not measured this yet.
         cluster.disk(1).set_free_bytes(100_000);
-        assert!(matches!(refusal(&other).await, QueryCause::DiskLow(_)));
+        assert_matches!(refusal(&other).await, QueryCause::DiskLow(_));
 
         cluster.disk(1).set_free_bytes(MIN_FREE_BYTES / 2);
         pass(Duration::from_secs(2)).await;

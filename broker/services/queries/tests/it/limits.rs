@@ -1,5 +1,6 @@
 //! The limits of queries: memory, their number, sizes in the text and of values, and a client that is slow or gone.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -133,7 +134,7 @@ fn a_node_runs_so_many_queries_and_a_dropped_request_frees_its_place() {
         for _ in 0..FEW_QUERIES {
             running.push(node.subscribe(&me(), sql_request("SELECT COUNT(*) FROM s EMIT CHANGES LIMIT 9")).await);
         }
-        assert!(matches!(node.error("SELECT n FROM s").await.cause, QueryCause::Busy(_)));
+        assert_matches!(node.error("SELECT n FROM s").await.cause, QueryCause::Busy(_));
         node.sql("INSERT INTO s VALUES (1)").await;
         running.truncate(1);
         pass(Duration::from_millis(1)).await;
@@ -203,7 +204,7 @@ fn a_look_up_gives_up_on_a_slow_build_of_its_index_which_continues() {
         let [_, blocker] = [queue_slice(&node), queue_slice(&node)];
         let began = Instant::now();
         let busy = node.queries.lookup(&who, &topic, b"last", Duration::ZERO).await;
-        assert!(matches!(busy, Err(QueryError { cause: QueryCause::Busy(_), .. })));
+        assert_matches!(busy, Err(QueryError { cause: QueryCause::Busy(_), .. }));
         assert_eq!((began.elapsed().as_secs(), node.queries.stats().memory_bytes), (20, 0));
         drop(blocker);
         pass(Duration::from_millis(1)).await;

@@ -4,6 +4,7 @@
 mod savings;
 mod seeded;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
@@ -306,7 +307,7 @@ fn a_replaced_view_gives_other_columns_and_needs_the_permissions_for_its_new_top
         assert_eq!(page.column("shop"), json!([7]));
         node.try_sql(&operator, sql_request("CREATE OR REPLACE VIEW top AS SELECT n FROM secret")).await.unwrap();
         let next = page.lines.next().await.expect("an error");
-        assert!(matches!(&next, Err(error) if matches!(error.cause, QueryCause::Denied(_))), "{next:?}");
+        assert_matches!(&next, Err(error) if matches!(error.cause, QueryCause::Denied(_)));
     });
 }
 
@@ -323,7 +324,7 @@ fn compaction_takes_records_out_of_a_stream_and_a_deleted_topic_ends_the_query()
         assert_eq!(page.column("n"), json!([2]));
         node.sql("DROP STREAM s DELETE TOPIC").await;
         let cause = page.lines.error().await.cause;
-        assert!(matches!(cause, QueryCause::Sql(_) | QueryCause::Fetch(_)), "{cause:?}");
+        assert_matches!(cause, QueryCause::Sql(_) | QueryCause::Fetch(_));
     });
 }
 
@@ -360,7 +361,7 @@ fn a_request_that_cannot_be_live_gets_an_error_with_the_remedy() {
         assert!(!node.error("SELECT m FROM s EMIT CHANGES").await.to_string().contains("LIVE"));
         let request = sql_request("LIVE SELECT n FROM s");
         let error = node.try_sql(&me(), SqlRequest { cursor: Some("x".to_owned()), ..request.clone() }).await;
-        assert!(matches!(error.unwrap_err().cause, QueryCause::Field { field: "cursor", .. }));
+        assert_matches!(error.unwrap_err().cause, QueryCause::Field { field: "cursor", .. });
 
         produce(&node, "s", (0..SQL_LIVE_ROWS_MAX).map(|_| record_at("", "{}", 1)).collect()).await;
         let mut lines = node.subscribe(&me(), request).await;

@@ -5,6 +5,7 @@ mod moves;
 mod quantifiers;
 mod results;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -67,7 +68,7 @@ fn a_persistent_query_that_an_older_node_must_run_keeps_the_stored_payload() {
         node.sql(count).await;
         let document = json!({"sources": [{"topic": "x"}], "row": {"decodes_payload": true}, "sink": {"topic": "old"}});
         let errors = wrong_fields(&node, &document).await;
-        assert!(matches!(&errors[..], [(at, _)] if at == "/row/decodes_payload"), "{errors:?}");
+        assert_matches!(&errors[..], [(at, _)] if at == "/row/decodes_payload", "{errors:?}");
 
         level.store(FEATURE_LEVEL, Ordering::Relaxed);
         cluster.stop(1).await;

@@ -7,6 +7,7 @@ mod migrations;
 mod seeded;
 mod shop;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,7 +111,7 @@ fn a_query_that_has_sent_rows_fails_when_compaction_removes_a_row_of_its_commit(
         cluster.pass_on_all_clocks(61_000).await;
         node.compact("t").await;
         let error = scan.error().await;
-        assert!(matches!(error.cause, QueryCause::CommitGone(_)), "{error:?}");
+        assert_matches!(error.cause, QueryCause::CommitGone(_), "{error:?}");
     });
 }
 
@@ -173,10 +174,10 @@ fn a_table_without_a_copy_or_with_a_failure_has_no_rows_and_the_others_continue(
         node.sql(&format!("{TOTALS}; CREATE MATERIALIZED VIEW v AS SELECT COUNT(*) AS n FROM t")).await;
         for sql in ["SELECT * FROM t", "LIVE SELECT * FROM t", "SELECT * FROM t EMIT CHANGES"] {
             let error = node.queries.run(&me(), sql_request(sql)).await.err().expect(sql);
-            assert!(matches!(&error.cause, QueryCause::MirrorNotReady(text) if text.ends_with(CAUSE)), "{error:?}");
+            assert_matches!(&error.cause, QueryCause::MirrorNotReady(text) if text.ends_with(CAUSE), "{error:?}");
         }
         let error = node.queries.lookup(&me(), &name("t"), b"1", Duration::ZERO).await.unwrap_err();
-        assert!(matches!(error.cause, QueryCause::MirrorNotReady(_)), "{error:?}");
+        assert_matches!(error.cause, QueryCause::MirrorNotReady(_), "{error:?}");
         assert!(warnings(&node, &me(), "SELECT * FROM totals").await.contains("totals may lack the first copy"));
 
         mirror.commit(&[("t", 1, json!({"n": 1}))]).await;
@@ -190,9 +191,7 @@ fn a_table_without_a_copy_or_with_a_failure_has_no_rows_and_the_others_continue(
             (node.error("LIVE SELECT * FROM t").await, true),
             (node.error("SELECT * FROM t EMIT CHANGES").await, true),
         ] {
-            assert!(
-                matches!(error.cause, QueryCause::MirrorTableFailed { is_retryable, .. } if is_retryable == may_retry)
-            );
+            assert_matches!(error.cause, QueryCause::MirrorTableFailed { is_retryable, .. } if is_retryable == may_retry);
             assert_eq!(error.to_string(), "t gets no changes from its database: grant SELECT");
         }
         assert_eq!(

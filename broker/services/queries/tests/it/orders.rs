@@ -1,6 +1,7 @@
 //! Sorts with a limit, which read only the first rows of a source, and the memory of indexes: against queries that
 //! scan, and by the records that they read.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::ProduceRecord;
@@ -198,7 +199,7 @@ fn an_old_value_that_is_unreadable_or_of_another_kind_still_gives_its_warning() 
             produce(&node, topic, rows.collect()).await;
             for (order, warning) in [("at DESC", "soon"), ("loose", "a text among the numbers")] {
                 let lines = node.sql(&format!("SELECT id FROM {topic} ORDER BY {order} LIMIT 4")).await;
-                assert!(matches!(warnings_of(&lines)[..], [only] if only.contains(warning)), "{lines:?}");
+                assert_matches!(warnings_of(&lines)[..], [only] if only.contains(warning), "{lines:?}");
                 assert_eq!(lines[lines.len() - 1]["read"], 5 + 1);
             }
         }

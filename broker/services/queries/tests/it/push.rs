@@ -1,5 +1,6 @@
 //! Push queries: the current rows and then changes, streams and their cursors, joins and windows while records arrive.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -146,7 +147,7 @@ fn a_client_so_slow_that_a_tombstone_is_dropped_must_start_again() {
             pass(Duration::from_secs(2)).await;
         }
         let error = live.error().await;
-        assert!(matches!(&error.cause, QueryCause::Busy(detail) if detail.contains("dropped tombstones")), "{error:?}");
+        assert_matches!(&error.cause, QueryCause::Busy(detail) if detail.contains("dropped tombstones"), "{error:?}");
     });
 }
 
@@ -202,7 +203,7 @@ fn a_cursor_continues_without_a_gap_also_in_new_partitions() {
             second.clone() + &".0-0".repeat(20_000),
         ] {
             let error = node.try_sql(&me(), SqlRequest { cursor: Some(cursor), ..request.clone() }).await.unwrap_err();
-            assert!(matches!(error.cause, QueryCause::Field { field: "cursor", .. }), "{error:?}");
+            assert_matches!(error.cause, QueryCause::Field { field: "cursor", .. }, "{error:?}");
         }
     });
 }
@@ -360,10 +361,10 @@ fn a_query_ends_when_its_topic_is_deleted_or_the_engine_closes() {
             assert_eq!(second.line().await["type"], "row");
         }
         node.delete_topic(&me(), &name("a")).await.unwrap();
-        assert!(matches!(first.error().await.cause, QueryCause::Fetch(FetchError::NotFound(_))));
+        assert_matches!(first.error().await.cause, QueryCause::Fetch(FetchError::NotFound(_)));
         node.close().await.unwrap();
-        assert!(matches!(second.error().await.cause, QueryCause::Fetch(FetchError::Closing)));
-        assert!(matches!(blocked.lines.failure().await.cause, QueryCause::Fetch(FetchError::Closing)));
+        assert_matches!(second.error().await.cause, QueryCause::Fetch(FetchError::Closing));
+        assert_matches!(blocked.lines.failure().await.cause, QueryCause::Fetch(FetchError::Closing));
     });
 }
 

@@ -1,5 +1,6 @@
 //! The permissions of queries and look-ups: each one missing in turn, and lost while a query runs.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
@@ -44,7 +45,7 @@ async fn change(
 
 #[track_caller]
 fn assert_denied(error: &QueryError, resource: &str) {
-    assert!(matches!(&error.cause, QueryCause::Denied(denied) if denied.resource == resource), "{resource}: {error:?}");
+    assert_matches!(&error.cause, QueryCause::Denied(denied) if denied.resource == resource, "{resource}: {error:?}");
 }
 
 #[test]
@@ -55,7 +56,7 @@ fn a_query_needs_to_read_each_topic_and_module_and_nothing_else() {
         for resource in NEEDED {
             change(&node, AccessChange::Revoke, resource, Operation::Read).await;
             let unseen = node.queries.run(&ann, sql_request(QUERY)).await.err().expect("it does not start");
-            assert!(matches!(unseen.cause, QueryCause::Denied(_) | QueryCause::Sql(_)), "{unseen:?}");
+            assert_matches!(unseen.cause, QueryCause::Denied(_) | QueryCause::Sql(_), "{unseen:?}");
             change(&node, AccessChange::Grant, resource, Operation::Describe).await;
             assert_denied(
                 &node.queries.run(&ann, sql_request(QUERY)).await.err().expect("it does not start"),
@@ -101,10 +102,8 @@ fn a_warning_names_a_writer_only_to_a_principal_that_may_describe_it() {
         change(&node, AccessChange::Grant, (ResourceKind::Topic, "secret"), Operation::Read).await;
         for is_named in [false, true] {
             let lines = node.try_sql(&ann, sql_request("SELECT * FROM secret")).await.unwrap();
-            assert!(
-                matches!(warnings_of(&lines)[..], [warning] if warning.contains("secret") == is_named),
-                "{lines:?}"
-            );
+            assert_matches!(warnings_of(&lines)[..], [warning] if warning.contains("secret") == is_named,
+                "{lines:?}");
             change(&node, AccessChange::Grant, (ResourceKind::Processor, "secret"), Operation::Describe).await;
         }
     });

@@ -1,5 +1,6 @@
 //! Push queries that a feed routes get the lines of the same query alone.
 
+use std::assert_matches;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -181,7 +182,7 @@ fn a_record_without_a_route_warns_every_viewer_and_an_excluded_one_is_not_examin
 
         node.write("s", &[("", r#"{"shop":"one","amount":1}"#, 1)]).await;
         let lines = viewer.lines_within(100).await;
-        assert!(matches!(warnings_of(&lines)[..], [warning] if warning.contains("shop")), "{lines:?}");
+        assert_matches!(warnings_of(&lines)[..], [warning] if warning.contains("shop"), "{lines:?}");
     });
 }
 
@@ -268,7 +269,7 @@ fn records_with_schemas_are_routed_and_indexed_by_their_decoded_columns() {
             for (key, n, expected) in [("y", 7, "row"), ("x", 8, "delete")] {
                 produce(&node, &table, vec![orders.record(key, n)]).await;
                 let lines = changes(&mut viewer).await;
-                assert!(matches!(&lines[..], [only] if only["type"] == expected && only["key"] == key), "{lines:?}");
+                assert_matches!(&lines[..], [only] if only["type"] == expected && only["key"] == key, "{lines:?}");
             }
             produce(&node, &table, vec![orders.record("x", 9)]).await;
             pass(Duration::from_millis(100)).await;

@@ -4,6 +4,7 @@ mod connect_types;
 mod dry_runs;
 mod sinks;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -88,7 +89,7 @@ fn an_undeclared_topic_has_the_columns_of_its_latest_version_and_its_sinks_are_j
             assert_eq!(columns(&node, topic).await, "k STRING, n BIGINT");
             let lines = node.sql(&format!("SELECT k, SUM(n) / 2 AS half FROM {topic} GROUP BY k")).await;
             assert_eq!(rows_of(&lines), [json!({"k": "x", "half": 4})], "{form:?}");
-            assert!(matches!(warnings_of(&lines)[..], [warning] if warning.contains("offset 1 of")), "{lines:?}");
+            assert_matches!(warnings_of(&lines)[..], [warning] if warning.contains("offset 1 of"), "{lines:?}");
             assert_eq!(lines.last().expect("an end")["skipped"], 1);
 
             node.sql(&format!("CREATE STREAM copy_{topic} AS SELECT * FROM {topic}")).await;
@@ -336,10 +337,8 @@ fn a_query_warns_if_the_records_have_another_message_than_the_first_one() {
         let declare = "CREATE STREAM s WITH (KAFKA_TOPIC='t', VALUE_FORMAT='PROTOBUF', VALUE_SCHEMA_FULL_NAME='Order')";
         node.sql(&format!("{declare}; INSERT INTO s VALUES (1)")).await;
         let lines = node.sql("SELECT * FROM t").await;
-        assert!(
-            matches!(warnings_of(&lines)[..], [warning] if warning.contains("VALUE_SCHEMA_FULL_NAME='Order'")),
-            "{lines:?}"
-        );
+        assert_matches!(warnings_of(&lines)[..], [warning] if warning.contains("VALUE_SCHEMA_FULL_NAME='Order'"),
+            "{lines:?}");
         assert_eq!(warnings_of(&node.sql("SELECT * FROM s").await), [""; 0]);
     });
 }

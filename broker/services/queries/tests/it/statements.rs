@@ -12,6 +12,7 @@ mod upserts;
 mod views;
 mod windows;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -62,10 +63,8 @@ async fn column(node: &Node, sql: &str, name: &str) -> Vec<Value> {
 async fn assert_refused(node: &Node, sql: &str, kind: SqlErrorKind, words: &str) {
     let before = catalog(node);
     let error = node.error(sql).await;
-    assert!(
-        matches!(&error.cause, QueryCause::Sql(found) if found.kind == kind && found.detail.contains(words)),
-        "{sql}: {error:?}"
-    );
+    assert_matches!(&error.cause, QueryCause::Sql(found) if found.kind == kind && found.detail.contains(words),
+        "{sql}: {error:?}");
     assert!(error.position.is_some(), "{sql}: {error:?}");
     assert_eq!(catalog(node), before, "{sql}");
 }

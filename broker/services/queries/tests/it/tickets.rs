@@ -10,6 +10,7 @@ mod parents;
 mod selectors;
 mod teams;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -155,7 +156,7 @@ fn an_interval_is_rounded_up_so_that_pages_share_runs() {
         let request = NamedQuery { interval_ms: Some(SQL_INTERVAL_MS_MAX + 1), ..NamedQuery::default() };
         let error = run_as(&node, "ana", count, request).await.err();
         let Some(BearerError::Shown(QueryError { cause, .. })) = error else { panic!("{error:?}") };
-        assert!(matches!(cause, QueryCause::Field { field: "interval_ms", .. }), "{cause:?}");
+        assert_matches!(cause, QueryCause::Field { field: "interval_ms", .. });
     });
 }
 

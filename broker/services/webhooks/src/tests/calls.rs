@@ -1,5 +1,6 @@
 //! Documents, permissions and secrets.
 
+use std::assert_matches;
 use std::io;
 use std::num::NonZeroU64;
 
@@ -93,14 +94,12 @@ fn a_wrong_document_is_rejected_with_its_field_and_changes_nothing() {
             let (WebhookError::Document(wrong) | WebhookError::Steps(ProcessorError::Document(wrong))) = error else {
                 panic!("{fields}: {error}")
             };
-            assert!(
-                matches!(&wrong[..], [(at, why)] if at == pointer && !why.contains("hidden")),
-                "{fields}: {wrong:?}"
-            );
+            assert_matches!(&wrong[..], [(at, why)] if at == pointer && !why.contains("hidden"),
+                "{fields}: {wrong:?}");
         }
         let error = node.try_put(&me(), &jobs(), json!({"url": "https://c.example/hidden", "headers": {}})).await;
         let expected = "the broker may not call https://c.example; start all nodes with --webhook-allow c.example:443";
-        assert!(matches!(error, Err(WebhookError::AddressNotAllowed(reason)) if reason == expected));
+        assert_matches!(error, Err(WebhookError::AddressNotAllowed(reason)) if reason == expected);
         assert_eq!(node.webhooks.senders.engine.image().webhooks, before.webhooks);
     });
 }
@@ -109,16 +108,16 @@ fn a_wrong_document_is_rejected_with_its_field_and_changes_nothing() {
 fn a_webhook_needs_its_queue_and_keeps_it_from_being_deleted() {
     simulate(1, async {
         let (_cluster, node, _) = start(1, &[]).await;
-        assert!(matches!(node.webhooks.webhook(&me(), &jobs()).await, Err(WebhookError::NotFound(_))));
+        assert_matches!(node.webhooks.webhook(&me(), &jobs()).await, Err(WebhookError::NotFound(_)));
         for is_new in [true, false] {
             assert_eq!(node.try_put(&me(), &jobs(), json!({})).await.expect("it is stored").1, is_new);
         }
-        assert!(matches!(node.delete_queue(&me(), &jobs()).await, Err(QueueError::Conflict(_))));
+        assert_matches!(node.delete_queue(&me(), &jobs()).await, Err(QueueError::Conflict(_)));
         node.webhooks.delete_webhook(&me(), &jobs()).await.expect("it exists");
-        assert!(matches!(node.webhooks.delete_webhook(&me(), &jobs()).await, Err(WebhookError::NotFound(_))));
+        assert_matches!(node.webhooks.delete_webhook(&me(), &jobs()).await, Err(WebhookError::NotFound(_)));
         node.delete_queue(&me(), &jobs()).await.expect("it has no webhook");
         let refused = node.try_put(&me(), &jobs(), json!({})).await;
-        assert!(matches!(refused, Err(WebhookError::Queue(QueueError::NotFound(_)))));
+        assert_matches!(refused, Err(WebhookError::Queue(QueueError::NotFound(_))));
     });
 }
 
@@ -141,12 +140,12 @@ fn one_principal_cannot_use_all_webhooks_and_the_operator_cannot_exceed_the_limi
         });
         engine.propose(&operator, Command::All(others.collect())).await.expect("they are stored");
         let refused = node.try_put(&ada, &jobs(), document).await;
-        assert!(matches!(&refused, Err(WebhookError::TooMany(why)) if why.ends_with("one of its own")), "{refused:?}");
+        assert_matches!(&refused, Err(WebhookError::TooMany(why)) if why.ends_with("one of its own"));
         for is_new in [true, false] {
             assert_eq!(node.try_put(&operator, &jobs(), json!({})).await.expect("it is stored").1, is_new);
         }
         let refused = node.try_put(&operator, &other, json!({})).await;
-        assert!(matches!(&refused, Err(WebhookError::TooMany(why)) if why.contains("already")), "{refused:?}");
+        assert_matches!(&refused, Err(WebhookError::TooMany(why)) if why.contains("already"));
     });
 }
 
@@ -193,7 +192,7 @@ fn a_change_needs_each_permission_and_a_reader_sees_no_path_and_no_hidden_topic(
         for needed in NEEDED {
             change(&node, AccessChange::Revoke(ada(), grant(needed))).await;
             let refused = node.try_put(&who, &jobs(), document.clone()).await;
-            assert!(matches!(refused, Err(WebhookError::Denied(_))), "{needed:?}: {refused:?}");
+            assert_matches!(refused, Err(WebhookError::Denied(_)), "{needed:?}: {refused:?}");
             change(&node, AccessChange::Grant(ada(), grant(needed))).await;
         }
         node.try_put(&who, &jobs(), document).await.expect("it is allowed");
@@ -214,8 +213,8 @@ fn a_change_needs_each_permission_and_a_reader_sees_no_path_and_no_hidden_topic(
         add_as_operator(&node, "1").await;
         let waiting = node.describe_queue(&who, &jobs()).await.expect("it is allowed").waiting;
         assert!(waiting.expect("it is stopped").ends_with("you need describe on its topic"));
-        assert!(matches!(node.webhooks.delete_webhook(&who, &jobs()).await, Err(WebhookError::Denied(_))));
-        assert!(matches!(node.webhooks.webhook(&Principal::named("bob"), &jobs()).await, Err(WebhookError::Denied(_))));
+        assert_matches!(node.webhooks.delete_webhook(&who, &jobs()).await, Err(WebhookError::Denied(_)));
+        assert_matches!(node.webhooks.webhook(&Principal::named("bob"), &jobs()).await, Err(WebhookError::Denied(_)));
     });
 }
 

@@ -1,5 +1,6 @@
 //! The real client, with servers of the test on loopback. The rule for addresses is tested only as a pure function.
 
+use std::assert_matches;
 use std::fs;
 use std::net::SocketAddr;
 
@@ -86,7 +87,7 @@ async fn a_stored_response_is_a_success_with_its_whole_body_within_the_limit() {
     }
     let expected = [PostResult::Body(StatusCode::CREATED, largest.into()), PostResult::BodyTooLarge, status(500)];
     assert!(results[..3] == expected, "{:?}", &results[1..]);
-    assert!(matches!(&results[3], PostResult::NoResponse(cause) if cause.contains("incomplete")), "{:?}", results[3]);
+    assert_matches!(&results[3], PostResult::NoResponse(cause) if cause.contains("incomplete"));
 }
 
 #[tokio::test]
@@ -122,7 +123,7 @@ async fn a_server_that_hangs_resets_or_speaks_no_http_has_sent_no_response() {
     });
     let (other, _) = tokio::join!(post(url.clone()), respond(&listener, "token of the server\r\n"));
     for reply in [reset, other] {
-        assert!(matches!(&reply, PostResult::NoResponse(cause) if !cause.contains("token")), "{reply:?}");
+        assert_matches!(&reply, PostResult::NoResponse(cause) if !cause.contains("token"));
     }
     let (reply, _stream) = tokio::join!(post(url), async {
         let request = read_request(&listener).await;
@@ -137,7 +138,7 @@ async fn a_port_without_a_listener_and_an_unknown_authority_are_failures_to_conn
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let reply = post(format!("http://{}", socket.local_addr().expect("it is bound"))).await;
-    assert!(matches!(&reply, PostResult::NotConnected(cause) if cause.contains("refused")), "{reply:?}");
+    assert_matches!(&reply, PostResult::NotConnected(cause) if cause.contains("refused"));
 
     let folder = tempfile::tempdir().expect("a folder");
     let acceptor = TestAuthority::open(folder.path()).acceptor();
@@ -145,10 +146,7 @@ async fn a_port_without_a_listener_and_an_unknown_authority_are_failures_to_conn
     let (reply, ()) = tokio::join!(post(format!("https://{address}")), async {
         assert!(acceptor.accept(listener.accept().await.expect("a connection").0).await.is_err());
     });
-    assert!(
-        matches!(&reply, PostResult::NotConnected(cause) if cause.ends_with("with the variable SSL_CERT_FILE")),
-        "{reply:?}"
-    );
+    assert_matches!(&reply, PostResult::NotConnected(cause) if cause.ends_with("with the variable SSL_CERT_FILE"));
 }
 
 #[tokio::test]
@@ -194,7 +192,7 @@ async fn a_server_that_refuses_the_client_after_the_handshake_of_tls_13_is_not_c
         let (reply, ()) = tokio::join!(endpoint.post(HeaderMap::new(), body), async {
             assert!(acceptor.accept(listener.accept().await.expect("a connection").0).await.is_err());
         });
-        assert!(matches!(&reply, PostResult::NotConnected(cause) if cause.contains("refuses the client")), "{reply:?}");
+        assert_matches!(&reply, PostResult::NotConnected(cause) if cause.contains("refuses the client"));
     }
 }
 

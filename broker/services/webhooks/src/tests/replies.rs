@@ -1,5 +1,6 @@
 //! Webhooks with a `reply_topic`.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 
 use levada_access::{AccessChange, Quota};
@@ -179,7 +180,7 @@ fn replies_need_their_own_address_another_existing_topic_and_the_headers_again()
             (json!({"url": "https://r.example"}), "--webhook-allow r.example:443"),
         ] {
             let error = node.try_put(&me(), &jobs(), fields).await;
-            assert!(matches!(&error, Err(WebhookError::AddressNotAllowed(why)) if why.ends_with(remedy)), "{error:?}");
+            assert_matches!(&error, Err(WebhookError::AddressNotAllowed(why)) if why.ends_with(remedy));
         }
 
         let headers = json!({"Authorization": "hidden"});
@@ -216,7 +217,7 @@ fn replies_need_the_permission_of_the_owner_also_at_the_end_of_a_request() {
         prepare_ada(&node).await;
         let who = Principal::named("ada");
         let refused = node.try_put(&who, &jobs(), json!({"reply_topic": "out"})).await;
-        assert!(matches!(refused, Err(WebhookError::Denied(_))), "{refused:?}");
+        assert_matches!(refused, Err(WebhookError::Denied(_)));
         change(&node, AccessChange::Grant(ada(), grant(WRITE))).await;
         node.try_put(&who, &jobs(), json!({"reply_topic": "out"})).await.expect("it is allowed");
         add_as_operator(&node, "1").await;

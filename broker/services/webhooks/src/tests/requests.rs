@@ -1,5 +1,7 @@
 //! What requests contain, and how many are open.
 
+use std::assert_matches;
+
 use levada_access::Secret;
 use levada_engine::{ModuleError, ModuleUse};
 use levada_fake_host::module;
@@ -93,7 +95,7 @@ fn a_module_drops_rejects_and_multiplies_records_and_a_failure_repeats_all_outpu
         assert_eq!(node.dead_letter_error().await, "step 0: it trapped");
 
         let refused = node.delete_module(&me(), &modules::named("m")).await;
-        assert!(matches!(refused, Err(ModuleError::InUse { by, .. }) if by == [ModuleUse::Webhook(jobs())]));
+        assert_matches!(refused, Err(ModuleError::InUse { by, .. }) if by == [ModuleUse::Webhook(jobs())]);
         node.webhooks.delete_webhook(&me(), &jobs()).await.expect("it exists");
         node.delete_module(&me(), &modules::named("m")).await.expect("it is not in use");
     });

@@ -1,5 +1,6 @@
 //! Tables in a map of files: rows, commits, merges, expiry and damage. `.ci/store` reads tables with real engines.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use levada_model::{Header, LeaderEpoch, Record};
@@ -441,7 +442,7 @@ fn a_damaged_small_file_is_not_merged_and_stops_no_commit() {
     }
     let path = stored.table.data_files().remove(4);
     stored.flip_bit(&path);
-    assert!(matches!(stored.append(&["a"]), Some(TableError::Damaged { .. })));
+    assert_matches!(stored.append(&["a"]), Some(TableError::Damaged { .. }));
     stored.flip_bit(&path);
     assert_eq!(stored.append(&["a"]), None);
     assert_eq!((stored.rows().len(), stored.table.data_files().len()), (12, 3));

@@ -199,6 +199,8 @@ fn pack_zstd(packed: Packed, records: &[u8]) -> io::Result<Packed> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use levada_model::limits;
 
     use super::*;
@@ -222,10 +224,8 @@ mod tests {
                 assert_eq!(codec.unpack(&packed, len).expect("within the limit"), bytes, "{codec:?} {len}");
                 let error = codec.unpack(&packed, len - 1).expect_err("above the limit");
                 let limit = len - 1;
-                assert!(
-                    matches!(error, CompressionError::TooLarge { limit_bytes, .. } if limit_bytes == limit),
-                    "{error}"
-                );
+                assert_matches!(error, CompressionError::TooLarge { limit_bytes, .. } if limit_bytes == limit,
+                    "{error}");
             }
         }
     }
@@ -245,7 +245,7 @@ mod tests {
             let mut packed = packed(codec, &sample(1000));
             packed.put_slice(b"more");
             let error = codec.unpack(&packed, 10_000).expect_err("something is left over");
-            assert!(matches!(error, CompressionError::Damaged { .. }), "{error}");
+            assert_matches!(error, CompressionError::Damaged { .. }, "{error}");
         }
     }
 
@@ -265,12 +265,12 @@ mod tests {
         // The declared length is a varint: 2^32 - 1, then 100 million, which a limit alone would allow.
         for lie in [&b"\xff\xff\xff\xff\x0f\0a"[..], b"\x80\xc2\xd7\x2f\0a"] {
             let error = Codec::Snappy.unpack(lie, limits::BATCH_BYTES_MAX).expect_err("a lie");
-            assert!(matches!(error, CompressionError::Damaged { .. }), "{error}");
+            assert_matches!(error, CompressionError::Damaged { .. }, "{error}");
         }
         let mut framed = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01".to_vec();
         framed.extend_from_slice(b"\x7f\xff\xff\xff\x01\0a");
         let error = Codec::Snappy.unpack(&framed, limits::BATCH_BYTES_MAX).expect_err("a lie");
-        assert!(matches!(error, CompressionError::Damaged { .. }), "{error}");
+        assert_matches!(error, CompressionError::Damaged { .. }, "{error}");
     }
 
     #[test]
@@ -288,7 +288,7 @@ mod tests {
         // Frame head: magic, no single segment, window descriptor 2^(10 + 19) = 512 MiB.
         let frame = b"\x28\xb5\x2f\xfd\0\x98\x01\0\0";
         let error = Codec::Zstd.unpack(frame, limits::BATCH_BYTES_MAX).expect_err("too large a window");
-        assert!(matches!(error, CompressionError::TooLarge { limit_bytes: 0x800_0000, .. }), "{error}");
+        assert_matches!(error, CompressionError::TooLarge { limit_bytes: 0x800_0000, .. }, "{error}");
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The producers' state, compared with a naive model that remembers everything.
 
+use std::assert_matches;
+
 use levada_model::{LeaderEpoch, Record};
 use proptest::prelude::{Strategy, any, prop, proptest};
 use proptest::{prop_assert, prop_assert_eq};
@@ -135,7 +137,7 @@ fn a_key_is_a_repeat_only_with_the_same_digest_and_only_until_it_expires() {
     let repeat = Verdict::Duplicate { base_offset: Offset(40), timestamp: Timestamp(5) };
     assert_eq!(producers.check(&same, None, judging(105)).expect("a repeat"), repeat);
     for reused in [other, header(id, 5, 1000, 1)] {
-        assert!(matches!(producers.check(&reused, None, judging(105)), Err(AppendError::KeyReused)));
+        assert_matches!(producers.check(&reused, None, judging(105)), Err(AppendError::KeyReused));
     }
     assert_eq!(producers.check(&other, None, judging(106)).expect("expired"), Verdict::New);
 }

@@ -1,5 +1,7 @@
 //! Damaged, missing and misplaced files: a reader gets an error that names the file, and never other records.
 
+use std::assert_matches;
+
 use bytes::{BufMut, Bytes};
 use levada_log::crc32c;
 use levada_model::{Offset, PartitionIndex};
@@ -18,7 +20,7 @@ async fn every_flipped_bit_and_every_missing_file_is_reported() {
             let copy = double.copy();
             copy.damage(&path, position);
             let error = first_error(&copy, &manifest).await;
-            assert!(matches!(&error, StoreError::Damaged { url, .. } if url.ends_with(&path)), "{position}: {error}");
+            assert_matches!(&error, StoreError::Damaged { url, .. } if url.ends_with(&path), "{position}: {error}");
         }
         let copy = double.copy();
         copy.remove(&path);

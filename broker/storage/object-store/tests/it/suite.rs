@@ -3,6 +3,7 @@
 //! With `LEVADA_S3_ENDPOINT=http://127.0.0.1:PORT`, the suite also runs on that server. It needs the bucket `levada`
 //! there, and the keys of [`options_for`]. Without such a server, a mock checks the error for a missing bucket.
 
+use std::assert_matches;
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -162,6 +163,6 @@ async fn a_tier_is_read_back_and_a_cut_object_is_damage(store: &Store) {
     assert!(replay(tier, &manifest, Offset(0), large.end).await.expect("it works") == partition.batches[..9]);
     assert!(tier.download(&large).await.expect("it works").batches == partition.batches[..9]);
     for error in [tier.load(&manifest, cut.base).await.err(), tier.download(&cut).await.err()] {
-        assert!(matches!(&error, Some(StoreError::Damaged { cause, .. }) if cause.contains("cut off")), "{error:?}");
+        assert_matches!(&error, Some(StoreError::Damaged { cause, .. }) if cause.contains("cut off"));
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of invalid results.
 
+use std::assert_matches;
 use std::sync::mpsc::channel;
 
 use levada_extension::{ModuleCallError, ModuleCaller, ModuleResultError, ModuleWork, StopCause, Verdicts};
@@ -72,11 +73,11 @@ fn lists_beyond_the_memory_and_unknown_kinds_are_traps() {
 
 #[test]
 fn bytes_that_are_not_verdicts_are_rejected() {
-    assert!(matches!(
+    assert_matches!(
         call(&each(1152, 26)),
         Err(ModuleCallError::InvalidResult(ModuleResultError::Version { got: b'a' }))
-    ));
-    assert!(matches!(call(&each(1152, 0)), Err(ModuleCallError::InvalidResult(ModuleResultError::CutOff { .. }))));
+    );
+    assert_matches!(call(&each(1152, 0)), Err(ModuleCallError::InvalidResult(ModuleResultError::CutOff { .. })));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of the directory for compiled modules: its permissions, and the checks of its files.
 
+use std::assert_matches;
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -100,7 +101,7 @@ fn lost_files_of_a_loaded_module_are_stored_again_after_an_upload() {
     let wasm = Bytes::from(Guest::new().build());
     let module = bench.module(&wasm);
     bench.host.keep_only(&[].into());
-    assert!(matches!(module.dry_run(), Err(ModuleLoadError::Host { .. })), "the files for a dry run are deleted");
+    assert_matches!(module.dry_run(), Err(ModuleLoadError::Host { .. }), "the files for a dry run are deleted");
     let same = bench.host.compile(&wasm).expect("a module");
     assert_eq!(same.describe(), module.describe());
     works(&module.dry_run().expect("a dry run"));
@@ -144,7 +145,7 @@ fn an_upload_of_machine_code_is_rejected() {
         let path = entry.expect("an entry").path();
         if path.extension().is_some_and(|extension| extension == "code") {
             let refusal = bench.compile(fs::read(path).expect("readable")).err().expect("rejected");
-            assert!(matches!(refusal, ModuleLoadError::Invalid { .. }), "{refusal}");
+            assert_matches!(refusal, ModuleLoadError::Invalid { .. }, "{refusal}");
         }
     }
 }
@@ -154,9 +155,9 @@ fn bytes_with_another_digest_are_rejected() {
     let bench = Bench::new();
     let wasm = Bytes::from(Guest::new().build());
     let refusal = bench.host.load(ModuleDigest([7; 32]), &|| Ok(wasm.clone())).err().expect("rejected");
-    assert!(matches!(refusal, ModuleLoadError::Host { .. }), "{refusal}");
+    assert_matches!(refusal, ModuleLoadError::Host { .. }, "{refusal}");
     let lost = bench.host.load(ModuleDigest::of(&wasm), &|| Err(io::Error::other("the disk is gone"))).err();
-    assert!(matches!(lost, Some(ModuleLoadError::Host { reason }) if reason == "the disk is gone"));
+    assert_matches!(lost, Some(ModuleLoadError::Host { reason }) if reason == "the disk is gone");
 }
 
 #[test]

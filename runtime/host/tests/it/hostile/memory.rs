@@ -1,5 +1,6 @@
 //! Tests of modules that use too much memory.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_extension::{ModuleCallError, ModuleConfigError, ModuleHost, ModuleLoadError, StopCause, Verdicts};
@@ -50,17 +51,14 @@ fn tables_count_as_memory_and_have_a_limit() {
     assert!(bench.compile(two.build()).is_ok());
     let huge = Guest { items: "(table 10000000 funcref)".to_owned(), ..Guest::new() };
     let refusal = bench.compile(huge.build()).err();
-    assert!(matches!(refusal, Some(ModuleLoadError::Limit { what: "elements in a table", .. })), "{refusal:?}");
+    assert_matches!(refusal, Some(ModuleLoadError::Limit { what: "elements in a table", .. }));
 }
 
 #[test]
 fn a_too_large_initial_memory_is_rejected() {
     let bench = Bench::new();
     let refusal = bench.compile(Guest { memory: "65536", ..Guest::new() }.build()).err();
-    assert!(
-        matches!(refusal, Some(ModuleLoadError::Limit { what: "bytes of memory at its start", .. })),
-        "{refusal:?}"
-    );
+    assert_matches!(refusal, Some(ModuleLoadError::Limit { what: "bytes of memory at its start", .. }));
 }
 
 #[test]
@@ -68,7 +66,7 @@ fn too_many_memories_or_tables_are_rejected() {
     let bench = Bench::new();
     for (items, what) in [("(memory 0)".repeat(50), "memories"), ("(table 0 funcref)".repeat(50), "tables")] {
         let refusal = bench.compile(Guest { items, ..Guest::new() }.build()).err();
-        assert!(matches!(&refusal, Some(ModuleLoadError::Invalid { detail }) if detail.contains(what)), "{refusal:?}");
+        assert_matches!(&refusal, Some(ModuleLoadError::Invalid { detail }) if detail.contains(what));
     }
 }
 
@@ -95,7 +93,7 @@ fn the_memory_limit_of_an_instance_is_an_option() {
     assert_eq!((cause, reason), (StopCause::Memory, format!("it needs more than {max} bytes of memory")));
     assert!(module.stats().memory_peak_bytes <= max as u64);
     let refusal = bench.compile(Guest { memory: "129", ..Guest::new() }.build()).err();
-    assert!(matches!(refusal, Some(ModuleLoadError::Limit { max: 8_388_608, .. })), "{refusal:?}");
+    assert_matches!(refusal, Some(ModuleLoadError::Limit { max: 8_388_608, .. }));
     // It may also be above the default.
     let bench = Bench::with(|options| options.instance_memory_bytes_max = 256 << 20);
     let large = bench.module(Guest { memory: "3000", ..Guest::new() }.build());
@@ -143,10 +141,10 @@ fn a_call_fails_as_busy_while_all_memory_is_in_use() {
     let module = bench.module(Guest::transform(BOMB).build());
     let transform = module.transform("{}").expect("a transform");
     let answer = transform.transform(&batch(&["a"]));
-    assert!(matches!(answer, Err(ModuleCallError::Busy(_))), "{answer:?}");
+    assert_matches!(answer, Err(ModuleCallError::Busy(_)));
     let starved = Bench::with(|options| options.instances_max = 0);
     let refusal = starved.compile(Guest::new().build()).err().expect("rejected");
-    assert!(matches!(refusal, ModuleLoadError::Host { .. }), "{refusal}");
+    assert_matches!(refusal, ModuleLoadError::Host { .. }, "{refusal}");
 }
 
 #[test]
@@ -168,7 +166,7 @@ fn a_bomb_in_the_config_is_an_error_of_the_config() {
     let bench = Bench::new();
     let module = bench.module(Guest { init: BOMB.to_owned(), ..Guest::new() }.build());
     let error = module.transform("{}").err();
-    assert!(matches!(error, Some(ModuleConfigError::Stopped { cause: StopCause::Memory, .. })), "{error:?}");
+    assert_matches!(error, Some(ModuleConfigError::Stopped { cause: StopCause::Memory, .. }));
 }
 
 #[test]
@@ -179,7 +177,7 @@ fn a_batch_above_the_size_limit_is_not_sent() {
     let large = "x".repeat(1 << 20);
     let values = vec![large.as_str(); 17];
     let fault = transform.transform(&batch(&values)).expect_err("too large");
-    assert!(matches!(fault, ModuleCallError::TooLarge { .. }), "{fault}");
+    assert_matches!(fault, ModuleCallError::TooLarge { .. }, "{fault}");
     assert_eq!(transform.transform(&batch(&values[..15])), Ok(Verdicts::Keep(vec![0])));
     assert_eq!(module.stats().calls, 1);
     drop(Arc::clone(&transform));

@@ -1,5 +1,6 @@
 //! Tests of endless loops and recursion, and of their effect on other modules.
 
+use std::assert_matches;
 use std::num::NonZeroUsize;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
@@ -64,10 +65,8 @@ fn an_endless_start_or_description_is_rejected_at_upload() {
     let describe = Guest { describe: FOREVER.to_owned(), ..Guest::new() };
     for (guest, expected) in [(start, "started"), (describe, "described itself")] {
         let refusal = bench.compile(guest.build()).err().expect("rejected");
-        assert!(
-            matches!(refusal, ModuleLoadError::Stopped { during, cause: StopCause::Deadline, .. } if during == expected),
-            "{refusal}"
-        );
+        assert_matches!(refusal, ModuleLoadError::Stopped { during, cause: StopCause::Deadline, .. } if during == expected,
+            "{refusal}");
     }
 }
 
@@ -76,7 +75,7 @@ fn an_endless_init_is_an_error_of_the_config() {
     let bench = Bench::new();
     let module = bench.module(Guest { init: FOREVER.to_owned(), ..Guest::new() }.build());
     let error = module.transform("{}").err();
-    assert!(matches!(error, Some(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. })), "{error:?}");
+    assert_matches!(error, Some(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. }));
     let stats = module.stats();
     assert_eq!((stats.deadlines, stats.calls), (1, 0));
     assert!(stats.cpu >= Duration::from_millis(MODULE_START_MS), "{stats:?}");
@@ -294,7 +293,7 @@ fn waiting_jobs_are_dropped_when_the_host_stops() {
     drop((sender, bench));
     let ran = receiver.iter().count();
     assert!(ran < 20, "{ran} of 100 ran, and then the channel closed");
-    assert!(matches!(transform.transform(&batch(&["a"])), Err(ModuleCallError::Busy(_))), "no more calls are accepted");
+    assert_matches!(transform.transform(&batch(&["a"])), Err(ModuleCallError::Busy(_)), "no more calls are accepted");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of uploads that are rejected, with the reason.
 
+use std::assert_matches;
+
 use levada_extension::ModuleLoadError;
 
 use super::guest::{Guest, embed, with_schema};
@@ -12,7 +14,7 @@ fn refusal(wasm: impl AsRef<[u8]>) -> ModuleLoadError {
 #[test]
 fn files_that_are_not_webassembly_are_rejected() {
     for bytes in [&b""[..], b"\0asm", b"\x7fELF\x02\x01\x01\x00", b"#!/bin/sh\n", b"(module)", b"\0asm\x01\0\0\0\xff"] {
-        assert!(matches!(refusal(bytes), ModuleLoadError::Invalid { .. }), "{bytes:?}");
+        assert_matches!(refusal(bytes), ModuleLoadError::Invalid { .. }, "{bytes:?}");
     }
 }
 
@@ -47,10 +49,8 @@ fn an_export_with_a_wrong_signature_is_named() {
         (export "levada:plugin/module@0.1.0" (instance $module))
         (export "levada:plugin/transform@0.1.0" (instance $module)))"#;
     let component = refusal(wat::parse_str(component).expect("a component"));
-    assert!(
-        matches!(&component, ModuleLoadError::Signature { export, .. } if export == "levada:plugin/module@0.1.0#describe"),
-        "{component}"
-    );
+    assert_matches!(&component, ModuleLoadError::Signature { export, .. } if export == "levada:plugin/module@0.1.0#describe",
+        "{component}");
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn an_unknown_import_is_named() {
         r#"(import "part" (core module))"#,
     ] {
         let refusal = refusal(wat::parse_str(format!("(component {import})")).expect("a component"));
-        assert!(matches!(refusal, ModuleLoadError::Import { .. }), "{import}: {refusal}");
+        assert_matches!(refusal, ModuleLoadError::Import { .. }, "{import}: {refusal}");
     }
     // The host's interface with another function, or another signature.
     for wrong in [r#"(export "open" (func))"#, r#"(export "log" (func (param "level" u32)))"#] {
@@ -78,7 +78,7 @@ fn an_unknown_import_is_named() {
                 (export "levada:plugin/transform@0.1.0" (instance $none)))"#
         );
         let refusal = refusal(wat::parse_str(text).expect("a component"));
-        assert!(matches!(refusal, ModuleLoadError::Import { .. }), "{refusal}");
+        assert_matches!(refusal, ModuleLoadError::Import { .. }, "{refusal}");
     }
 }
 
@@ -86,7 +86,7 @@ fn an_unknown_import_is_named() {
 fn deeply_nested_components_are_rejected() {
     let nested = format!("{}{}", "(component ".repeat(50), ")".repeat(50));
     let refusal = refusal(wat::parse_str(nested).expect("a component"));
-    assert!(matches!(refusal, ModuleLoadError::Limit { what: "levels of nested components", .. }), "{refusal}");
+    assert_matches!(refusal, ModuleLoadError::Limit { what: "levels of nested components", .. }, "{refusal}");
 }
 
 #[test]
@@ -140,13 +140,13 @@ fn sizes_above_the_limits_are_rejected_before_the_compilation() {
 #[test]
 fn invalid_descriptions_are_rejected() {
     let layout = Guest { describe: "(i32.store (i32.const 1024) (i32.const 2))".to_owned(), ..Guest::new() };
-    assert!(matches!(refusal(layout.build()), ModuleLoadError::Description { .. }));
+    assert_matches!(refusal(layout.build()), ModuleLoadError::Description { .. });
     assert!(Bench::new().compile(with_schema(r#"{"type":"object"}"#)).is_ok());
     for wrong in
         ["words", r#"{"type":"nothing"}"#, r#"{"$ref":"http://127.0.0.1:1/schema.json"}"#, r#"{"pattern":"("}"#]
     {
         let refusal = refusal(with_schema(wrong));
-        assert!(matches!(refusal, ModuleLoadError::Description { .. }), "{wrong}: {refusal}");
+        assert_matches!(refusal, ModuleLoadError::Description { .. }, "{wrong}: {refusal}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! The text of schemas: what is valid, what is the same, and what shape it has.
 
+use std::assert_matches;
+
 use levada_converter::{InvalidSchema, Message, Reference, Schema, Shape, Strictness};
 use levada_model::SchemaType;
 use levada_model::limits::SCHEMA_DEPTH_MAX;
@@ -98,7 +100,7 @@ fn what_is_ignored_or_not_portable_gets_a_warning() {
         ),
     ] {
         let warnings = schema(&record(&format!(r#"{{"name":"a",{field}}}"#))).warnings();
-        assert!(matches!(&warnings[..], [only] if only.contains(warning)), "{field}: {warnings:?}");
+        assert_matches!(&warnings[..], [only] if only.contains(warning), "{field}: {warnings:?}");
     }
     for text in [logical("string", "uuid"), logical("int", "date"), decimal(4, 2)] {
         assert_eq!(schema(&text).warnings(), [""; 0]);
@@ -206,7 +208,7 @@ fn a_schema_has_at_most_64_levels() {
             format!(r#"{{"type":"record","name":"R{level}","fields":[{{"name":"a","type":["null",{records}]}}]}}"#);
         arrays = format!(r#"{{"type":"array","items":{arrays}}}"#);
         if level == SCHEMA_DEPTH_MAX {
-            assert!(matches!((shape(&records), shape(&arrays)), (Shape::Struct(_), Shape::Array(_))));
+            assert_matches!((shape(&records), shape(&arrays)), (Shape::Struct(_), Shape::Array(_)));
         }
     }
     for text in [records, arrays, "[".repeat(500_000)] {

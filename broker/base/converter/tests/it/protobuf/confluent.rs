@@ -1,6 +1,8 @@
 //! What Confluent's registry accepts, and how its code spells and counts. The expected values are answers of its
 //! release 8.3.1.
 
+use std::assert_matches;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_converter::{Difference, Input, Message, MovedMessages, Numbering, Schema, Shape, SoughtSchema};
@@ -225,7 +227,7 @@ fn a_text_that_only_the_registry_accepts_has_a_warning_and_no_records_and_can_be
     ] {
         let schema = parse(&format!("syntax = 'proto3'; message M {{ {body} }}"));
         let warnings = schema.warnings();
-        assert!(matches!(&warnings[..], [only] if only.contains(cause)), "{body}: {warnings:?}");
+        assert_matches!(&warnings[..], [only] if only.contains(cause), "{body}: {warnings:?}");
         assert!(decode(&schema, b"").is_err_and(|error| error.detail() == warnings[0]), "{body}");
         assert!(encode(&schema, "{}").is_err() && schema.serialized().is_none() && schema.newer_syntax().is_some());
     }

@@ -1,5 +1,6 @@
 //! The test vectors of the specification. Every SDK runs them too.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 
@@ -355,13 +356,13 @@ fn limits_are_exact_to_the_byte() {
     let error = ModuleResultError::TooMany { item: 0, part: "bytes", got: 11, max: 10 };
     assert_eq!(decode_accumulators(result_of_length(11), 1, &limits), Err(error));
     assert!(decode_values(result_of_length(20), 1, &limits).is_ok());
-    assert!(matches!(decode_values(result_of_length(21), 1, &limits), Err(ModuleResultError::TooMany { got: 21, .. })));
+    assert_matches!(decode_values(result_of_length(21), 1, &limits), Err(ModuleResultError::TooMany { got: 21, .. }));
     assert_eq!(
         decode_values(result_of_length(22), 1, &limits),
         Err(ModuleResultError::TooLarge { bytes: 34, bytes_max: 33 })
     );
     let words = Bytes::from_static(b"\x01\0\0\0\x01\0\0\0\x05\0\0\0words");
-    assert!(matches!(decode_values(words, 1, &limits), Err(ModuleResultError::Json { .. })), "a value is JSON");
+    assert_matches!(decode_values(words, 1, &limits), Err(ModuleResultError::Json { .. }), "a value is JSON");
 }
 
 fn result_of_length(length: u32) -> Bytes {

@@ -1,5 +1,7 @@
 //! A queue from its creation to its deletion: its name, its settings, its topic, and backups.
 
+use std::assert_matches;
+
 use levada_coordinator::{
     Acknowledgement, AddOffsetsError, ClassicJoin, ClassicProtocol, ClassicResult, Coordinator, JoinError,
     KafkaMemberError, LockRefusal, QueueReceive, QueueRefusal, QueueScope, StandaloneError,
@@ -205,7 +207,7 @@ fn after_the_loss_of_any_record_of_the_log_the_load_is_consistent() {
         let mut world = World::without_queue(1);
         world.spans = whole.spans.clone();
         world.log = whole.log.clone();
-        assert!(matches!(world.log.0.remove(lost), Entry::Record { .. }));
+        assert_matches!(world.log.0.remove(lost), Entry::Record { .. });
         world.restart();
         world.check_log();
         if world.coordinator.is_queue(&group()) {

@@ -1,5 +1,7 @@
 //! Transactions of one request: all or nothing, and with a key once.
 
+use std::assert_matches;
+
 use levada_coordinator::{
     EndError, ExecuteError, Executing, Progress, TransactionCoordinator, TransactionError, TransactionOutcome,
 };
@@ -222,7 +224,7 @@ fn the_oldest_responses_are_removed_when_they_use_too_much_memory() {
     world.executing(&numbered_key(0), Some(body(1)));
     world.executing(&numbered_key(1), Some(body(1)));
     let kept = world.execute(&numbered_key(2), Some(body(1))).expect("it is stored");
-    assert!(matches!(kept, Progress::Done(Executing::Replayed(_))));
+    assert_matches!(kept, Progress::Done(Executing::Replayed(_)));
 }
 
 /// The names are in the opposite order of the numbers.

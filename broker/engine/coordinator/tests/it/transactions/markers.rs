@@ -1,5 +1,7 @@
 //! Markers are sent until they are written; and which results are accepted.
 
+use std::assert_matches;
+
 use levada_coordinator::{Progress, TransactionHandle, TransactionOutcome, TransactionState};
 
 use super::kit::{OPTIONS, PATIENCE_MS, World, off, participants};
@@ -32,7 +34,7 @@ fn failed_markers_are_sent_again_until_they_are_written() {
     }
     let step = world.coordinator.markers_written(world.now(), transaction, &participants(&[1], &["g"]));
     world.take(step);
-    assert!(matches!(world.end(transaction, TransactionOutcome::Commit), Ok(Progress::Done(_))));
+    assert_matches!(world.end(transaction, TransactionOutcome::Commit), Ok(Progress::Done(_)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Logins, permissions, the audit topic and quotas in a cluster.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
 use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode, TransactionOutcome};
@@ -193,10 +194,10 @@ fn a_storage_quota_counts_one_copy_of_the_partitions_of_all_nodes() {
             pass(Duration::from_secs(3)).await;
         }
         for node in [1, 2, 3] {
-            assert!(matches!(
+            assert_matches!(
                 send(&cluster.node(node), who, "team.all", "v").await,
                 Err(ProduceError::StorageQuota { .. })
-            ));
+            );
         }
     });
 }

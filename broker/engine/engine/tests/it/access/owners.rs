@@ -1,5 +1,6 @@
 //! The broker stores dead letters for an owner, with the owner's present permissions, quotas and schema rules.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 
 use levada_access::{ExternalIdentity, Quota};
@@ -195,7 +196,7 @@ fn the_letters_of_a_member_count_for_its_byte_rate() {
         let request = RejectRecords { records, reason: "wrong".to_owned(), attempts: None };
         node.reject(&who, &group("g"), &member, request.clone()).await.expect("the first may exceed the balance");
         let refused = node.reject(&who, &group("g"), &member, request).await;
-        assert!(matches!(refused, Err(GroupError::Quota(_))), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::Quota(_)));
     });
 }
 

@@ -1,5 +1,6 @@
 //! The state and the outputs of a processor count for the quotas of its team.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 
 use levada_access::Quota;
@@ -40,7 +41,7 @@ fn state_fills_the_storage_quota_of_its_name_or_else_that_of_its_sink() {
             let reason = waiting(&node, processor).await.expect("it waits");
             assert!(reason.contains(&format!("{full:?} have reached their storage quota")), "{reason}");
             let refused = send(&node, &operator(), &format!("{full}out"), "v").await;
-            assert!(matches!(refused, Err(ProduceError::StorageQuota { .. })), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::StorageQuota { .. }));
             send(&node, &operator(), &format!("{free}out"), "v").await.expect("the other team has room");
             limit_storage(&node, full, Some(1 << 30)).await;
             assert_eq!(waiting(&node, processor).await, None);
@@ -48,7 +49,7 @@ fn state_fills_the_storage_quota_of_its_name_or_else_that_of_its_sink() {
             node.processors.delete_processor(&operator(), &called(processor), true).await.expect("its state is kept");
             limit_storage(&node, full, Some(5_000)).await;
             let refused = send(&node, &operator(), &format!("{full}out"), "v").await;
-            assert!(matches!(refused, Err(ProduceError::StorageQuota { .. })), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::StorageQuota { .. }));
         });
     }
 }

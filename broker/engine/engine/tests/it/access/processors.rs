@@ -1,5 +1,7 @@
 //! Processors have the present permissions of their owners, and logs show nobody records that they may not read.
 
+use std::assert_matches;
+
 use levada_access::ExternalIdentity;
 use levada_harness::modules::of;
 use levada_harness::processors::{called, failing, spec, transform};
@@ -24,7 +26,7 @@ pub(super) async fn assert_stopped(node: &Node, text: &str) {
     pass(MOMENT).await;
     let state = info(node, &operator()).await.state;
     let before = stored(node, "out").await;
-    assert!(matches!(&state, ProcessorState::Failed { reason, .. } if reason.contains(text)), "{state:?}");
+    assert_matches!(&state, ProcessorState::Failed { reason, .. } if reason.contains(text));
     send(node, &operator(), "in", "v").await.expect("it is stored");
     pass(MOMENT).await;
     assert_eq!(stored(node, "out").await, before);
@@ -67,10 +69,8 @@ fn a_disabled_or_deleted_owner_stops_its_processor_until_an_operator_names_anoth
         assert_stopped(&node, "its owner a was deleted").await;
         for wrong in ["a", "group:g", "everyone", "anonymous", "broker", ""] {
             let set = node.processors.set_owner(&operator(), &called("p"), wrong).await;
-            assert!(
-                matches!(&set, Err(ProcessorError::Document(fields)) if fields[0].0 == "/owner"),
-                "{wrong}: {set:?}"
-            );
+            assert_matches!(&set, Err(ProcessorError::Document(fields)) if fields[0].0 == "/owner",
+                "{wrong}: {set:?}");
         }
         token(&node, "b", None).await;
         let set = node.processors.set_owner(&operator(), &called("p"), "b").await.expect("it is changed");
@@ -133,7 +133,7 @@ fn the_status_of_a_failed_processor_quotes_its_record_only_to_a_reader_of_the_so
             let one = info(&node, &who).await;
             let list = node.processors.processors(&who, None, 1).await;
             let log = node.processors.processor_logs(&who, &called("p"), 0, 100).await.expect("a page");
-            assert!(matches!(one.state, ProcessorState::Failed { .. }));
+            assert_matches!(one.state, ProcessorState::Failed { .. });
             for shown in [format!("{one:?}"), format!("{list:?}"), format!("{log:?}")] {
                 assert_eq!(shown.contains("reject-4711"), is_reader, "{shown}");
             }

@@ -1,5 +1,6 @@
 //! The quotas that the engine counts: module time, and storage.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 
 use levada_access::Quota;
@@ -43,7 +44,7 @@ fn validators_filters_and_dry_runs_share_the_module_time_of_their_caller() {
         for _ in 0..2 {
             send(&node, &who, "t", "v").await.expect("it is stored");
         }
-        assert!(matches!(send(&node, &who, "t", "v").await, Err(ProduceError::Quota(_))));
+        assert_matches!(send(&node, &who, "t", "v").await, Err(ProduceError::Quota(_)));
         send(&node, &who, "in", "v").await.expect("this topic has no module");
         send(&node, &operator(), "t", "v").await.expect("the operator has no quota");
 
@@ -67,12 +68,12 @@ fn validators_filters_and_dry_runs_share_the_module_time_of_their_caller() {
             partition_count: None,
         };
         let run = node.processors.dry_run_module(&who, &named("m"), dry).await;
-        assert!(matches!(run, Err(ModuleError::Fetch(FetchError::Quota(_)))));
+        assert_matches!(run, Err(ModuleError::Fetch(FetchError::Quota(_))));
         let run = node
             .processors
             .dry_run_processor(&who, spec(vec![transform("m")]), StartPosition::Earliest, 1, None, None)
             .await;
-        assert!(matches!(run, Err(ProcessorError::Quota(_))));
+        assert_matches!(run, Err(ProcessorError::Quota(_)));
 
         let start = TopicStart::From(StartPosition::Earliest);
         let reader = node.topic_reader(&who, &name("t"), start, Isolation::ReadCommitted).await;
@@ -171,7 +172,7 @@ fn the_topics_with_a_prefix_share_their_storage_until_some_is_free_again() {
         assert_eq!((&*prefix, max_bytes), ("team", 1_000));
         let records = ["a", "team.b"].map(|topic| ExecuteRecord { topic: name(topic), record: record("", "v") }).into();
         let executed = node.execute_transaction(who, ExecuteRequest { records, ..ExecuteRequest::default() }).await;
-        assert!(matches!(executed, Err(TransactionError::Produce { .. })), "{executed:?}");
+        assert_matches!(executed, Err(TransactionError::Produce { .. }));
         assert_eq!(node.describe_topic(who, &name("a")).expect("it exists").partitions[0].high_watermark, Offset(2));
         node.delete_topic(who, &name("team.b")).await.expect("it is deleted");
         send(&node, who, "team", "v").await.expect("it is stored");

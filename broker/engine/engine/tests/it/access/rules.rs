@@ -1,5 +1,7 @@
 //! The rules of a module are records of a topic, so they need the permission to read it.
 
+use std::assert_matches;
+
 use levada_harness::processors::{called, parsed};
 use levada_harness::simulate;
 use levada_processors::{ProcessorSpec, ProcessorState};
@@ -33,7 +35,7 @@ fn a_processor_needs_to_read_its_rules_and_stops_while_its_owner_may_not() {
         send(&node, &operator(), "in", "v").await.expect("it is stored");
         pass(CHECKS).await;
         let state = info(&node, &operator()).await.state;
-        assert!(matches!(&state, ProcessorState::Failed { reason, .. } if reason.contains(text)), "{state:?}");
+        assert_matches!(&state, ProcessorState::Failed { reason, .. } if reason.contains(text));
         assert_eq!(stored(&node, "out").await, [""; 0]);
         grant(&node, "a", "read topic rules").await;
         pass(MOMENT).await;

@@ -1,5 +1,6 @@
 //! Who can end the trial of a version, who pays for it, and who learns why it ended.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 
 use levada_access::Quota;
@@ -82,6 +83,6 @@ fn the_caller_pays_for_the_repeated_call() {
             send(&node, &who, "t", "free").await.expect("it takes no time");
         }
         node.produce(&who, &name("t"), request(vec![record("k", "secret"); 10])).await.expect("it is stored");
-        assert!(matches!(send(&node, &who, "t", "free").await, Err(ProduceError::Quota(_))));
+        assert_matches!(send(&node, &who, "t", "free").await, Err(ProduceError::Quota(_)));
     });
 }

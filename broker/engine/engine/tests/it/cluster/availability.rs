@@ -1,6 +1,7 @@
 //! Requests continue although links are broken, replicas catch up, the controller stops, or another partition has no
 //! leader.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{AlterTopic, CreateTopic, OutOfService, ProduceError, ProduceRecord};
@@ -171,7 +172,7 @@ fn a_keyed_request_needs_another_partition_only_if_an_earlier_attempt_can_be_the
         engine.alter_topic(&me(), &name("t"), more).await.expect("altered");
         assert_eq!(offsets(&send(&engine, keyed("named", vec![to(0, "b")])).await), [1]);
         let failed = engine.produce(&me(), &name("t"), placed.clone()).await;
-        assert!(matches!(failed, Err(ProduceError::Cluster(_))), "{failed:?}");
+        assert_matches!(failed, Err(ProduceError::Cluster(_)));
         cluster.restart(3).await;
         assert!(send(&engine, placed).await.duplicate);
         assert_eq!(stored(&engine, 3).await, ["a", "b"]);

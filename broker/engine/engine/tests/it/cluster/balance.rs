@@ -1,5 +1,6 @@
 //! Rebalances, and internal topics that follow the voters. `LEVADA_SOAK=N` runs each test with N seeds.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -97,7 +98,7 @@ fn a_rebalance_follows_its_plan_within_its_limit_and_can_be_cancelled() {
         other.cancel_rebalance(&me()).await.expect("it is cancelled");
         cluster.in_sync().await;
         assert_eq!(loads(&engine, "t"), before);
-        assert!(matches!(state(&engine).await, Some(RebalanceState::Cancelled(_))));
+        assert_matches!(state(&engine).await, Some(RebalanceState::Cancelled(_)));
 
         engine.begin_rebalance(&me(), NonZeroU64::new(1)).await.expect("it begins");
         pass(Duration::from_secs(2)).await;
@@ -118,10 +119,7 @@ fn the_limit_of_a_rebalance_does_not_slow_a_replica_that_returns() {
         engine.begin_rebalance(&me(), NonZeroU64::new(1)).await.expect("it begins");
         cluster.stop(3).await;
         let refused = engine.plan_rebalance(&me()).await;
-        assert!(
-            matches!(&refused, Err(AdminError::RebalanceBlocked(reason)) if reason.contains("node 3")),
-            "{refused:?}"
-        );
+        assert_matches!(&refused, Err(AdminError::RebalanceBlocked(reason)) if reason.contains("node 3"));
         for _ in 0..3 {
             produce(&engine, "t", (0..PARTITIONS).map(|partition| to(partition, &"x".repeat(200))).collect()).await;
         }

@@ -1,5 +1,6 @@
 //! Nodes that are foreign, removed or replaced, and the nodes that must continue beside them. All have one `--join`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{Engine, NodeFailure, NotInSync};
@@ -59,7 +60,7 @@ async fn failure(cluster: &Cluster, node: u32) -> NodeFailure {
 
 async fn assert_foreign(cluster: &Cluster, node: u32) {
     let failure = failure(cluster, node).await;
-    assert!(matches!(failure, NodeFailure::OtherCluster { .. }), "{failure}");
+    assert_matches!(failure, NodeFailure::OtherCluster { .. }, "{failure}");
 }
 
 /// Checks that a node neither is ready nor stops, and returns its reason.

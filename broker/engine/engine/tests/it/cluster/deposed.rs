@@ -1,5 +1,6 @@
 //! A leader that is replaced, and does not know it, gives no final answer that its successor contradicts.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{Acks, FetchError, OffsetCommit, ProduceRequest, StartPosition, TopicError};
@@ -20,7 +21,7 @@ async fn write_at_successor(cluster: &Cluster, node: u32) {
 async fn assert_end_is_unknown(cluster: &Cluster, node: u32) {
     assert_eq!(cluster.replicas(node, "t", 0).leader, Some(NodeId(node)), "it does not know its successor");
     let latest = fetch(&cluster.node(node), "t", 0, StartPosition::Latest).await;
-    assert!(matches!(latest, Err(FetchError::Cluster(_))), "{latest:?}");
+    assert_matches!(latest, Err(FetchError::Cluster(_)));
 }
 
 #[test]
@@ -64,7 +65,7 @@ fn a_deposed_leader_that_is_still_settled_denies_no_offset_of_its_successor() {
         let engine = cluster.node(2);
         let cursor = StartPosition::Offset(Offset(2));
         let truncated = engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(2))]).await;
-        assert!(matches!(truncated, Err(TopicError::Cluster(_))), "{truncated:?}");
+        assert_matches!(truncated, Err(TopicError::Cluster(_)));
         assert!(engine.local_replicas()[0].1.settled_in().is_some());
         let who = me();
         let readers = group("readers");

@@ -1,5 +1,6 @@
 //! Truncation and retention free the full disks of a cluster, and the nodes return without a restart.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{Acks, AlterTopic, Health, ProduceRequest, TopicError};
@@ -101,7 +102,7 @@ fn a_leader_that_full_followers_keep_from_settling_truncates_committed_records()
         }
         pass(Duration::from_secs(5)).await;
         let beyond = cluster.node(3).truncate_topic(&me(), &name("t"), vec![(p(0), Offset(RECORDS + 1))]).await;
-        assert!(matches!(beyond, Err(TopicError::Cluster(_))), "{beyond:?}");
+        assert_matches!(beyond, Err(TopicError::Cluster(_)));
         truncate(&cluster, 2, RECORDS).await;
         all_return(&cluster).await;
     });

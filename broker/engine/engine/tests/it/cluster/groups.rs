@@ -1,5 +1,6 @@
 //! Consumer groups at any node, and over the failover of their coordinator.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -85,7 +86,7 @@ fn a_group_works_at_every_node_also_without_a_replica_there() {
             let described = engine.describe_group(&me(), &names[0]).await.expect("a group");
             assert!(described.members[0].last_fetch_ago_ms.is_some());
             assert_eq!(described.offsets.iter().map(|partition| partition.lag).collect::<Vec<_>>(), [7; 3]);
-            assert!(matches!(engine.delete_group(&me(), &names[0]).await, Err(GroupError::Active(1))));
+            assert_matches!(engine.delete_group(&me(), &names[0]).await, Err(GroupError::Active(1)));
         }
     });
 }

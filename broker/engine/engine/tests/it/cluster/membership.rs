@@ -2,6 +2,7 @@
 //! must not take part. All nodes have a join secret. Not here: nodes that all have one `--join` (`founding`,
 //! `belonging`).
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -191,7 +192,7 @@ fn a_single_node_that_is_told_to_join_another_cluster_stops() {
         let node = cluster.add_machine();
         cluster.set_disk(node, other.disk(1));
         cluster.launch(node);
-        assert!(matches!(cluster.node(node).failed().await, NodeFailure::OtherCluster { .. }));
+        assert_matches!(cluster.node(node).failed().await, NodeFailure::OtherCluster { .. });
         assert_eq!(cluster.node(1).describe_cluster().nodes.len(), 1);
         other.kill(1);
         other.restart(1).await;

@@ -1,5 +1,6 @@
 //! What operators and the controller do with nodes and replicas. The records must be there afterwards.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -157,7 +158,7 @@ fn a_reassignment_keeps_the_old_replica_until_the_new_one_is_in_sync_and_can_be_
         fill(&cluster, &[("replication.factor", json!(1))]).await;
         assert_eq!(reassign(&cluster, None).await, Err(AdminError::NotReassigning(name("t"), p(0))));
         for wrong in [&[][..], &[9], &[2, 2], &[2, 3]] {
-            assert!(matches!(reassign(&cluster, Some(wrong)).await, Err(AdminError::InvalidReplicas(_))));
+            assert_matches!(reassign(&cluster, Some(wrong)).await, Err(AdminError::InvalidReplicas(_)));
         }
         cluster.block(Calls::all().from(3).named("fetch"), Effect::Lose);
         reassign(&cluster, Some(&[3])).await.expect("the node exists");
@@ -236,7 +237,7 @@ fn only_an_unclean_election_makes_a_replica_the_leader_that_lacks_records() {
         cluster.in_sync().await;
         assert_eq!(cluster.replicas(1, "t", 0).leader, None);
         let removal = cluster.node(1).remove_node(&me(), NodeId(3)).await;
-        assert!(matches!(removal, Err(AdminError::NodeNeeded(NodeRefusal::LastCopy { .. }))), "{removal:?}");
+        assert_matches!(removal, Err(AdminError::NodeNeeded(NodeRefusal::LastCopy { .. })));
         assert_eq!(elect(&cluster, Election::Unclean, 0).await, ElectionOutcome::Elected);
         cluster.restart(3).await;
         cluster.in_sync().await;

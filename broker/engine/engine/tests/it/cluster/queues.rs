@@ -1,5 +1,6 @@
 //! Queues while nodes fail, lag or lose records. Not here: random faults (`seeds`).
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{
@@ -174,10 +175,10 @@ fn the_records_of_an_open_transaction_neither_change_nor_expire_and_return_after
             assert_lock_lost(worker.acknowledge(request).await);
         }
         let second = worker.copy(&jobs, "out", None).await;
-        assert!(matches!(second, Err(TransactionError::Queue(QueueError::LockLost { .. }))), "{second:?}");
+        assert_matches!(second, Err(TransactionError::Queue(QueueError::LockLost { .. })));
         let reset = worker.engine.reset_queue(&me(), &worker.queue, GroupStart::Latest).await.map(drop);
         for refused in [reset, worker.engine.delete_queue(&me(), &worker.queue).await] {
-            assert!(matches!(refused, Err(QueueError::Conflict(_))), "{refused:?}");
+            assert_matches!(refused, Err(QueueError::Conflict(_)));
         }
 
         worker.engine.end_transaction(&me(), open.transaction, TransactionOutcome::Abort).await.expect("it ends");

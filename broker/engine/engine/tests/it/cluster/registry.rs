@@ -1,5 +1,6 @@
 //! The schema registry in a cluster: one history of ids under faults, reads at other nodes, upgrades and recoveries.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -158,7 +159,7 @@ fn the_schema_of_a_config_may_backtrack_only_if_all_nodes_know_that() {
                 ["^a", "^(?!a)"].map(|pattern| module(&["transform"], json!({ "schema": { "pattern": pattern } })));
             node.put_module(&me(), &named("m"), linear, true).await.expect("each node can load it");
             let put = node.put_module(&me(), &named("m"), backtracking, true).await;
-            assert!(matches!((is_older, &put), (true, Err(ModuleError::OlderNode(_))) | (false, Ok(_))), "{put:?}");
+            assert_matches!((is_older, &put), (true, Err(ModuleError::OlderNode(_))) | (false, Ok(_)), "{put:?}");
         });
     }
 }
@@ -188,7 +189,7 @@ fn what_older_nodes_cannot_read_waits_for_the_last_upgrade() {
         let stored = register(&node, "early", early.clone()).await.expect("all nodes compile it");
         assert!(!stored.schema.is_revised);
         let refused = register(&node, "s", lenient.clone()).await;
-        assert!(matches!(refused, Err(RegistryError::OlderNode(OlderNode { node: NodeId(2), .. }))), "{refused:?}");
+        assert_matches!(refused, Err(RegistryError::OlderNode(OlderNode { node: NodeId(2), .. })));
         let config = SettingsChange::Config(RegistrySettings { normalize: Some(true), ..RegistrySettings::default() });
         assert!(node.change_registry_settings(&me(), None, config).await.is_err());
 
@@ -212,9 +213,9 @@ fn without_a_quorum_known_schemas_work_and_new_ones_fail() {
         assert_eq!(register(&node, "s", avro(r#"{ "type": "int" }"#)).await.as_ref(), Ok(&known));
         assert_eq!(node.schema_version(&me(), &subject("s"), None, false).await, Ok(known));
         let missing = node.schema(&me(), SchemaKey::Id(SchemaId(2))).await;
-        assert!(matches!(missing, Err(RegistryError::NoSchema(_))), "{missing:?}");
+        assert_matches!(missing, Err(RegistryError::NoSchema(_)));
         let new = register(&node, "s", avro(r#""long""#)).await;
-        assert!(matches!(new, Err(RegistryError::Cluster(_))), "{new:?}");
+        assert_matches!(new, Err(RegistryError::Cluster(_)));
     });
 }
 
@@ -246,7 +247,7 @@ fn the_largest_schema_reaches_all_nodes_and_a_deleted_id_stays_unused_after_a_po
         let size = SCHEMA_BYTES_MAX - documented("").text.len();
         let large = register(&cluster.node(2), "large", documented("x".repeat(size))).await.expect("it fits");
         let refused = register(&cluster.node(2), "large", documented("x".repeat(size + 1))).await;
-        assert!(matches!(refused, Err(RegistryError::Invalid(_))));
+        assert_matches!(refused, Err(RegistryError::Invalid(_)));
         register(&cluster.node(2), "s", documented(1)).await.expect("it is stored");
         for is_permanent in [false, true] {
             assert_eq!(

@@ -1,5 +1,6 @@
 //! Restarts that trust the check of being in sync.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::NotInSync;
@@ -38,7 +39,7 @@ fn a_rolling_restart_that_trusts_the_check_stops_no_write() {
                 assert_eq!(cluster.node(other).check_in_sync(), Ok(()));
             }
             cluster.restart(node).await;
-            assert!(matches!(cluster.node(node).check_in_sync(), Err(NotInSync::Partitions(_))));
+            assert_matches!(cluster.node(node).check_in_sync(), Err(NotInSync::Partitions(_)));
             wait_for_check(&cluster, node).await;
         }
         cluster.kill(2);

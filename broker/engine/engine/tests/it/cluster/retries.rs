@@ -1,6 +1,7 @@
 //! A former leader has the first attempt of a request, and its successor does not. The topic grows, so a retry goes to
 //! another partition. The first attempt must not be committed after that.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{AlterTopic, ClusterCause, PartitionError, ProduceError, ProduceRequest, StoreError};
@@ -97,7 +98,7 @@ fn a_first_attempt_does_not_return_after_its_retry_was_rejected_for_its_expected
         fail_requests(&cluster, 2, &[3, 5], vec![keyed("other", vec![to(0, "b")]), second.clone()]).await;
         cluster.heal();
         let error = send(&cluster.node(1), second).await.records.remove(0).expect_err("the next offset is 1");
-        assert!(matches!(*error, StoreError::Partition(PartitionError::Rejected(_))), "{error}");
+        assert_matches!(*error, StoreError::Partition(PartitionError::Rejected(_)), "{error}");
         restart_replicas(&cluster).await;
         cluster.in_sync().await;
         assert_eq!(stored(&cluster.node(1), 1).await, ["a"]);

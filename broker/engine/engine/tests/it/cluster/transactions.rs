@@ -1,5 +1,6 @@
 //! Transactions at any node, and over the failover of their coordinator.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{
@@ -72,7 +73,7 @@ fn each_step_of_a_transaction_works_at_every_node() {
         start(&nodes[0], "p").await;
         for engine in &nodes {
             assert_eq!(read(engine, "out").await, ["1", "3"]);
-            assert!(matches!(try_begin(engine, producer).await, Err(TransactionError::ProducerFenced)));
+            assert_matches!(try_begin(engine, producer).await, Err(TransactionError::ProducerFenced));
         }
     });
 }
@@ -139,7 +140,7 @@ fn the_next_coordinator_aborts_a_transaction_at_its_timeout_without_any_request(
         cluster.kill(victim);
         eventually("readers continue", async || read(&engine, "out").await == ["plain"]).await;
         let late = end(&engine, transaction, TransactionOutcome::Commit).await;
-        assert!(matches!(late, Err(TransactionError::Ended { outcome: TransactionOutcome::Abort })), "{late:?}");
+        assert_matches!(late, Err(TransactionError::Ended { outcome: TransactionOutcome::Abort }));
     });
 }
 
@@ -232,7 +233,7 @@ fn the_end_of_an_older_kafka_client_is_not_sent_twice_in_one_epoch() {
         let sent = cluster.calls("transactions");
         cluster.block(Calls::all().named("transactions"), Effect::LoseResponse);
         let lost = engine.end_kafka_transaction(&who, &transaction, pair, TransactionOutcome::Commit).await;
-        assert!(matches!(&lost, Err(TransactionError::Cluster(error)) if error.possible), "{lost:?}");
+        assert_matches!(&lost, Err(TransactionError::Cluster(error)) if error.possible);
         assert_eq!(cluster.calls("transactions"), sent + 1, "a late copy could end its next transaction");
         cluster.heal();
         engine
@@ -340,7 +341,7 @@ fn unclean_elections(cluster: &Cluster) -> u64 {
 async fn assert_aborts_by_itself(engine: &Engine, transaction: TransactionHandle) {
     eventually("it is aborted", async || open_ids(engine).await.is_empty()).await;
     let ended = end(engine, transaction, TransactionOutcome::Commit).await;
-    assert!(matches!(ended, Err(TransactionError::Ended { outcome: TransactionOutcome::Abort })), "{ended:?}");
+    assert_matches!(ended, Err(TransactionError::Ended { outcome: TransactionOutcome::Abort }));
     assert!(read(engine, "out").await.is_empty());
 }
 

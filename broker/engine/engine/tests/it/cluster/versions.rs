@@ -1,5 +1,6 @@
 //! Nodes of unequal versions. A node stands for another version by the feature level that it reports.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -69,7 +70,7 @@ fn a_held_upgrade_keeps_the_level_until_it_is_finalized_with_all_nodes() {
                     cluster.in_sync().await;
                     if node < nodes {
                         let mixed = cluster.node(1).finalize_upgrade(&me()).await;
-                        assert!(matches!(mixed, Err(AdminError::NotUpgraded { .. })), "{mixed:?}");
+                        assert_matches!(mixed, Err(AdminError::NotUpgraded { .. }));
                     }
                     assert_eq!(cluster.node(1).describe_cluster().feature_level(), OLD);
                 }
@@ -80,7 +81,7 @@ fn a_held_upgrade_keeps_the_level_until_it_is_finalized_with_all_nodes() {
             assert_eq!(cluster.node(1).program_levels().await[&NodeId(added)], FEATURE_LEVEL);
             cluster.stop(added).await;
             let down = cluster.node(1).finalize_upgrade(&me()).await;
-            assert!(matches!(down, Err(AdminError::NotUpgraded { node, .. }) if node == NodeId(added)), "{down:?}");
+            assert_matches!(down, Err(AdminError::NotUpgraded { node, .. }) if node == NodeId(added));
             cluster.restart(added).await;
             for _ in 0..2 {
                 cluster.node(added).finalize_upgrade(&me()).await.expect("all nodes are upgraded");
@@ -181,7 +182,7 @@ fn queues_store_nothing_before_the_last_upgrade_and_work_at_once_after_it() {
             engine.alter_share_offsets(&me(), queue, Vec::new()).await,
             Err(copied),
         ] {
-            assert!(matches!(refused, Err(QueueError::OlderNode(_))), "{refused:?}");
+            assert_matches!(refused, Err(QueueError::OlderNode(_)));
         }
         assert_eq!(engine.list_queues(&me(), None, 10).await.expect("a list"), []);
         assert!(engine.describe_topic(&me(), &name("__consumer_offsets")).is_err());

@@ -1,5 +1,6 @@
 //! A disk with little space stops the producers of its partitions at every node, and nothing else.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_api::DiskState;
@@ -77,7 +78,7 @@ fn a_low_disk_only_warns_and_a_critical_one_stops_its_partitions_at_every_node()
         let batches =
             BatchesRequest { partition: p(0), bytes, acks: Acks::All, expected_offset: None, transaction: None };
         let rejected = cluster.node(1).produce_batches(&me(), &name("t"), batches).await;
-        assert!(matches!(rejected, Err(ProduceError::DiskLow { node: NodeId(3) })), "{rejected:?}");
+        assert_matches!(rejected, Err(ProduceError::DiskLow { node: NodeId(3) }));
         assert_eq!(cluster.node(3).health(), Health::Serving);
         assert_eq!(stored(&cluster.node(3), 2).await, ["a", "b", "b", "b", "b"]);
     });

@@ -1,5 +1,7 @@
 //! A failed compaction delays the compaction of its partition, and has no other effect.
 
+use std::assert_matches;
+
 use levada_engine::{Engine, EngineOptions, FenceError, Health, OffsetCommit, StartPosition, TopicError};
 use levada_harness::{Bench, LONG, START, all, create, fetch, me, name, p, produce, record, values};
 use levada_log::{Damage, SimStorage};
@@ -58,7 +60,7 @@ async fn a_damaged_segment_stops_only_its_own_topic_is_reported_and_recovers_aft
     assert!(state(&engine, "u").await.failure.is_none());
     assert_eq!(engine.health(), Health::Serving);
     let asked = try_compact(&engine, "t", LONG).await.expect_err("nor when it is asked for");
-    assert!(matches!(&asked, TopicError::Damaged { partition, .. } if *partition == p(0)), "{asked}");
+    assert_matches!(&asked, TopicError::Damaged { partition, .. } if *partition == p(0), "{asked}");
     // The cleaner retries with exponential backoff.
     let mut failures = engine.stats().compaction_failures;
     for pause in [2_000, 4_000, 8_000] {
@@ -129,7 +131,7 @@ async fn a_loss_can_be_accepted_in_internal_topics_too() {
     disk.corrupt(written.expect("a segment"), 70, 1);
     let engine = bench.open();
     let refused = engine.compact_topic(&me(), &own, LONG, false).await.expect_err("the broker does that itself");
-    assert!(matches!(refused, TopicError::Internal(_)), "{refused}");
+    assert_matches!(refused, TopicError::Internal(_), "{refused}");
     let compacted = engine.compact_topic(&me(), &own, LONG, true).await.expect("it continues");
     assert_eq!(compacted.partitions.iter().map(|partition| partition.lost.len()).sum::<usize>(), 1);
     engine.run_compaction();
@@ -179,7 +181,7 @@ async fn a_log_of_unknown_age_is_not_reported_as_compacted() {
     bench.clock.advance(1_000);
     disk.fail_reads(true);
     let refused = try_compact(&engine, "t", LONG).await.expect_err("its age is unknown");
-    assert!(matches!(refused, TopicError::CompactionFailed { .. }), "{refused}");
+    assert_matches!(refused, TopicError::CompactionFailed { .. }, "{refused}");
     assert!(state(&engine, "t").await.failure.is_some());
     disk.fail_reads(false);
     compact(&engine, "t").await;
@@ -217,7 +219,7 @@ async fn a_fenced_directory_is_not_compacted() {
         .expect("judged");
     assert!(produced.records[0].is_err());
     let refused = try_compact(&engine, "t", LONG).await.expect_err("no writes are taken");
-    assert!(matches!(refused, TopicError::Fenced(FenceError { possible: false, .. })));
+    assert_matches!(refused, TopicError::Fenced(FenceError { possible: false, .. }));
     engine.run_compaction();
     assert_eq!((engine.stats().compaction_passes, engine.stats().compaction_failures), (0, 0));
 }

@@ -1,5 +1,6 @@
 //! Compacted topics reject records without a key, and a topic that has such records cannot become compacted.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
@@ -35,17 +36,17 @@ async fn a_record_without_a_key_is_rejected_with_its_index_and_nothing_is_stored
     let engine = bench.open();
     compacted_topic(&engine, "t", 2, &[]).await;
     let refused = engine.produce(&me(), &name("t"), request(vec![record("", "x")])).await;
-    assert!(matches!(refused, Err(ProduceError::Records(faults)) if faults == [(0, RecordFault::NoKey)]));
+    assert_matches!(refused, Err(ProduceError::Records(faults)) if faults == [(0, RecordFault::NoKey)]);
     let three = vec![record("a", "1"), record("", "2"), record("b", "3")];
     let refused = engine.produce(&me(), &name("t"), request(three)).await;
-    assert!(matches!(refused, Err(ProduceError::Records(faults)) if faults == [(1, RecordFault::NoKey)]));
+    assert_matches!(refused, Err(ProduceError::Records(faults)) if faults == [(1, RecordFault::NoKey)]);
     for compression in [Compression::None, Compression::Lz4] {
         let mut bytes = batch(compression, &[Some("a")]);
         bytes.extend_from_slice(&batch(compression, &[Some("a"), None]));
         let batches =
             BatchesRequest { partition: p(0), bytes, acks: Acks::All, expected_offset: None, transaction: None };
         let refused = engine.produce_batches(&me(), &name("t"), batches).await;
-        assert!(matches!(refused, Err(ProduceError::NoKey { batch: 1, record: 1 })), "{refused:?}");
+        assert_matches!(refused, Err(ProduceError::NoKey { batch: 1, record: 1 }));
     }
     assert_eq!(engine.stats().appended_records, 0);
     let mut empty_key = to(0, "x");
@@ -79,7 +80,7 @@ async fn a_topic_with_keyless_records_cannot_become_compacted_and_the_first_is_n
     let switched = switch(&engine, "t", "compact").await.expect("nothing without a key is left");
     assert_eq!(switched.config["cleanup.policy"], json!("compact"));
     let refused = engine.produce(&me(), &name("t"), request(vec![to(0, "x")])).await;
-    assert!(matches!(refused, Err(ProduceError::Records(_))));
+    assert_matches!(refused, Err(ProduceError::Records(_)));
     compact(&engine, "t").await;
     assert_eq!(all(&engine, "t", 1, 6).await, [(7, "x".to_owned())]);
     switch(&engine, "t", "delete").await.expect("the way back is free");
@@ -98,10 +99,10 @@ async fn a_change_that_is_rejected_for_another_reason_leaves_the_partitions_as_t
     let config = BTreeMap::from([("cleanup.policy".to_owned(), Some(json!("compact")))]);
     let change = AlterTopic { config, partitions: Some(0), ..AlterTopic::default() };
     let refused = engine.alter_topic(&me(), &name("t"), change.clone()).await;
-    assert!(matches!(refused, Err(TopicError::PartitionCount { .. })));
+    assert_matches!(refused, Err(TopicError::PartitionCount { .. }));
     let stale = AlterTopic { partitions: None, if_version: Some(7), ..change };
     let refused = engine.alter_topic(&me(), &name("t"), stale).await;
-    assert!(matches!(refused, Err(TopicError::VersionMismatch { .. })));
+    assert_matches!(refused, Err(TopicError::VersionMismatch { .. }));
     offsets(&produce(&engine, "t", vec![to(0, "still taken")]).await);
 }
 
@@ -186,7 +187,7 @@ async fn a_policy_change_waits_for_a_running_append() {
     let produced = append.await.expect("no panic").expect("taken");
     assert!(produced.records[0].is_ok());
     let refused = altering.await.expect("no panic").expect_err("it came first");
-    assert!(matches!(refused, TopicError::Keyless { offset: Offset(1), .. }), "{refused}");
+    assert_matches!(refused, TopicError::Keyless { offset: Offset(1), .. }, "{refused}");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Compaction together with other requests for it, topic deletion, shutdown and idempotent appends.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{AlterTopic, Engine, Idempotence, ProduceRecord, ProduceRequest, TopicError};
@@ -185,9 +186,9 @@ async fn compaction_of_a_topic_with_another_policy_is_rejected() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
-    assert!(matches!(try_compact(&engine, "t", LONG).await, Err(TopicError::NotCompacted(_))));
-    assert!(matches!(try_compact(&engine, "u", LONG).await, Err(TopicError::NotFound(_))));
-    assert!(matches!(try_compact(&engine, "__audit", LONG).await, Err(TopicError::Internal(_))));
+    assert_matches!(try_compact(&engine, "t", LONG).await, Err(TopicError::NotCompacted(_)));
+    assert_matches!(try_compact(&engine, "u", LONG).await, Err(TopicError::NotFound(_)));
+    assert_matches!(try_compact(&engine, "__audit", LONG).await, Err(TopicError::Internal(_)));
     assert!(engine.topic_compaction(&me(), &name("t")).await.expect("there").is_empty());
     engine.close().await.expect("closed");
     compacted_topic(&bench.open(), "u", 3, &[]).await;

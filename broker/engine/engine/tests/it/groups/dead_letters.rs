@@ -1,5 +1,7 @@
 //! Records that a member cannot process.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use levada_engine::{Engine, GroupError, ProduceRecord, RejectRecords, StartPosition};
 use levada_harness::schemas::{OrderForm, Orders};
@@ -137,10 +139,10 @@ async fn an_invalid_rejection_stores_nothing() {
     assert_eq!(refused(&none), [("u".to_owned(), 0), ("t".to_owned(), 5)]);
     let unknown_member =
         Member { id: MemberId::new("nobody").expect("an id"), group: GroupName::new("g").expect("a group"), ..member };
-    assert!(matches!(
+    assert_matches!(
         reject(&unknown_member, rejecting(&[("t", 0, 1)], "bad", None)).await,
         Err(GroupError::UnknownMember(_))
-    ));
+    );
     assert!(engine.describe_topic(&me(), &name("t.dead-letter")).is_err(), "no topic was made for it");
 }
 
@@ -198,7 +200,7 @@ async fn a_topic_that_cannot_have_dead_letters_reports_the_reason() {
     super::until("it has some of them", async || !member.fetch().await.parts.is_empty()).await;
     let partition = member.got[0].1;
     let refused = reject(&member, rejecting(&[("__consumer_offsets", partition, member.got[0].2)], "bad", None)).await;
-    assert!(matches!(refused, Err(GroupError::DeadLetters { .. })));
+    assert_matches!(refused, Err(GroupError::DeadLetters { .. }));
 }
 
 #[tokio::test]
@@ -260,7 +262,7 @@ async fn a_too_large_rejection_fails_whole_but_a_single_record_always_fits() {
     member.fetch_waiting().await;
     let most = "x".repeat(20 << 20);
     let refused = reject(&member, rejecting(&[("t", 0, 0), ("t", 0, 1)], &most, None)).await;
-    assert!(matches!(refused, Err(GroupError::RejectTooLarge { .. })), "{refused:?}");
+    assert_matches!(refused, Err(GroupError::RejectTooLarge { .. }));
     assert!(engine.describe_topic(&me(), &name("t.dead-letter")).is_err(), "nothing was done for it");
     let alone = reject(&member, rejecting(&[("t", 0, 0)], &"x".repeat(40 << 20), None)).await;
     assert_eq!(alone.expect("rejected"), [dead_letter_at(0)]);
@@ -290,7 +292,7 @@ async fn nothing_is_stored_if_one_topic_is_known_to_accept_no_dead_letters() {
     member.fetch_waiting().await;
     member.settled().await;
     let refused = reject(&member, rejecting(&[("a", 0, 0), ("b", 0, 0)], "bad", None)).await;
-    assert!(matches!(refused, Err(GroupError::NotEnoughReplicas { in_sync: 1, needed: 2, .. })), "{refused:?}");
+    assert_matches!(refused, Err(GroupError::NotEnoughReplicas { in_sync: 1, needed: 2, .. }));
     assert!(all(&engine, "a.dead-letter", 0, 0).await.is_empty());
 }
 
@@ -318,7 +320,7 @@ async fn a_partly_stored_rejection_is_reported_and_can_be_retried() {
             (fault, false) => fault,
             (fault, true) => panic!("one of them was stored: {fault:?}"),
         };
-        assert!(matches!(fault, GroupError::DeadLettersBusy { .. }), "{fault:?}");
+        assert_matches!(fault, GroupError::DeadLettersBusy { .. });
     }
     disk.heal();
     let places = reject(&member, both).await.expect("rejected");

@@ -1,5 +1,6 @@
 //! Failing disks, full queues and dropped requests: clients never see state that is not stored.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -22,14 +23,14 @@ async fn a_failed_sync_fails_running_requests_and_hides_their_changes() {
     member.commit_offset("t", 0, 1).await.expect("committed");
     disk.fail_sync(true);
     let refused = member.commit().await;
-    assert!(matches!(refused, Err(GroupError::Fenced(FenceError { possible: true, .. }))), "{refused:?}");
+    assert_matches!(refused, Err(GroupError::Fenced(FenceError { possible: true, .. })));
     for refused in [
         member.heartbeat().await.map(drop),
         member.commit().await.map(drop),
         engine.join_group(&me(), &group("g"), joining(&["t"])).await.map(drop),
         engine.leave_group(&me(), &group("g"), &member.id).await,
     ] {
-        assert!(matches!(refused, Err(GroupError::Fenced(FenceError { possible: false, .. }))), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::Fenced(FenceError { possible: false, .. })));
     }
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)], "reads continue, at what was synced");
     assert_eq!(engine.describe_group(&me(), &group("g")).await.expect("a group").members.len(), 1);
@@ -84,11 +85,11 @@ async fn a_full_queue_rejects_requests_and_changes_nothing() {
     }
     for _ in 0..100 {
         let refused = commits.join_next().await.expect("many").expect("no panic");
-        assert!(matches!(refused, Err(GroupError::Overloaded)), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::Overloaded));
     }
     gate.open();
     while let Some(done) = commits.join_next().await {
-        assert!(matches!(done.expect("no panic"), Ok(_) | Err(GroupError::Overloaded)));
+        assert_matches!(done.expect("no panic"), Ok(_) | Err(GroupError::Overloaded));
     }
     assert_eq!(engine.stats().read_bytes, read_before, "nothing had to be loaded again for it");
     let live = committed(&engine, "g").await;
@@ -162,8 +163,8 @@ async fn nothing_is_stored_after_a_failed_append() {
     assert!(second.as_mut().poll(&mut context).is_pending());
     let first = first.await;
     let second = second.await;
-    assert!(matches!(first, Err(GroupError::Overloaded)), "{first:?}");
-    assert!(matches!(second, Err(GroupError::Overloaded)), "as the first fault says: {second:?}");
+    assert_matches!(first, Err(GroupError::Overloaded));
+    assert_matches!(second, Err(GroupError::Overloaded), "as the first fault says: {second:?}");
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);
     commit(1).await.expect("it is loaded again");
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)]);
@@ -182,7 +183,7 @@ async fn a_load_that_fails_is_retried_by_the_next_request() {
     let member = kept.at(&engine);
     for _ in 0..3 {
         let refused = member.heartbeat().await;
-        assert!(matches!(refused, Err(GroupError::Storage(_))), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::Storage(_)));
     }
     disk.fail_reads(false);
     member.heartbeat().await.expect("it is there");
@@ -209,9 +210,9 @@ async fn a_waiting_fetch_ends_when_the_engine_closes() {
     tokio::task::yield_now().await;
     engine.close().await.expect("closed");
     while let Some(ended) = tokio::time::timeout(LONG, fetches.join_next()).await.expect("they end by themselves") {
-        assert!(matches!(ended.expect("it ends"), Err(GroupError::Closing)));
+        assert_matches!(ended.expect("it ends"), Err(GroupError::Closing));
     }
-    assert!(matches!(engine.heartbeat(&me(), &group("j"), &other.member_id).await, Err(GroupError::Closing)));
+    assert_matches!(engine.heartbeat(&me(), &group("j"), &other.member_id).await, Err(GroupError::Closing));
 }
 
 /// Compares the group with that on a copy of the disk without unsynced data. The copy continues a pending rebalance, so

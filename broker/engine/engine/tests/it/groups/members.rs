@@ -1,5 +1,6 @@
 //! Joining, fetching, committing and leaving.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{CommitWhat, GroupCursor, GroupError, GroupFetch, GroupStart, JoinGroup, MemberState};
@@ -56,7 +57,7 @@ async fn a_member_joins_fetches_commits_and_leaves() {
         member.commit().await.map(drop),
         engine.leave_group(&me(), &group("h"), &member.id).await,
     ] {
-        assert!(matches!(refused, Err(GroupError::UnknownMember(id)) if id == member.id));
+        assert_matches!(refused, Err(GroupError::UnknownMember(id)) if id == member.id);
     }
     // Committed means next to read.
     fill(&engine, "t", 1, 2..3).await;
@@ -159,9 +160,9 @@ async fn a_silent_member_is_removed_and_its_partitions_go_to_others() {
     pass(&bench, &engine, SESSION_MS - 1).await;
     members[0].heartbeat().await.expect("in time");
     pass(&bench, &engine, 1).await;
-    assert!(matches!(members[1].heartbeat().await, Err(GroupError::UnknownMember(_))));
+    assert_matches!(members[1].heartbeat().await, Err(GroupError::UnknownMember(_)));
     until("the other has both", async || members[0].holds().await.len() == 2).await;
-    assert!(matches!(members[1].commit().await, Err(GroupError::UnknownMember(_))), "whatever it holds in its hands");
+    assert_matches!(members[1].commit().await, Err(GroupError::UnknownMember(_)), "whatever it holds in its hands");
 }
 
 #[tokio::test]
@@ -175,7 +176,7 @@ async fn heartbeats_alone_do_not_keep_a_member_for_ever() {
         member.heartbeat().await.expect("it has fetched not long ago");
     }
     pass(&bench, &engine, 27_000).await;
-    assert!(matches!(member.heartbeat().await, Err(GroupError::UnknownMember(_))), "max_poll_interval_ms is over");
+    assert_matches!(member.heartbeat().await, Err(GroupError::UnknownMember(_)), "max_poll_interval_ms is over");
 }
 
 #[tokio::test]
@@ -207,7 +208,7 @@ async fn commits_are_checked_for_each_partition() {
     let unknown_member = MemberId::new("nobody").expect("an id");
     let wrong = vec![(name("t"), p(0), Offset(4))];
     let refused = engine.commit_member(&me(), &group("g"), &unknown_member, CommitWhat::Offsets(wrong)).await;
-    assert!(matches!(refused, Err(GroupError::UnknownMember(_))));
+    assert_matches!(refused, Err(GroupError::UnknownMember(_)));
 }
 
 #[tokio::test]
@@ -241,8 +242,8 @@ async fn a_cursor_of_another_group_is_rejected() {
     member.fetch_waiting().await;
     let mut other = Member::join(&engine, "h", &["t"]).await;
     other.cursor = member.cursor.clone();
-    assert!(matches!(other.try_fetch(other.fetching(LONG)).await, Err(GroupError::OtherGroup)));
-    assert!(matches!(other.commit().await, Err(GroupError::OtherGroup)));
+    assert_matches!(other.try_fetch(other.fetching(LONG)).await, Err(GroupError::OtherGroup));
+    assert_matches!(other.commit().await, Err(GroupError::OtherGroup));
 }
 
 #[tokio::test]
@@ -256,7 +257,7 @@ async fn unknown_topics_are_named_and_no_group_is_created() {
     assert!(engine.list_groups(&me(), None, 100).await.expect("a list").is_empty());
     assert!(engine.describe_topic(&me(), &name("__consumer_offsets")).is_err());
     let unknown_member = MemberId::new("nobody").expect("an id");
-    assert!(matches!(engine.heartbeat(&me(), &group("g"), &unknown_member).await, Err(GroupError::UnknownMember(_))));
+    assert_matches!(engine.heartbeat(&me(), &group("g"), &unknown_member).await, Err(GroupError::UnknownMember(_)));
 }
 
 #[tokio::test]
@@ -292,10 +293,10 @@ async fn the_newer_member_with_an_instance_id_replaces_the_older_without_a_rebal
     let joined = engine.join_group(&me(), &group("g"), join()).await.expect("it joins");
     assert_eq!(joined.assignment.len(), 2, "it has what the older one had");
     assert_eq!(joined.generation, generation);
-    assert!(matches!(old.heartbeat().await, Err(GroupError::FencedInstance { .. })));
-    assert!(matches!(old.commit().await, Err(GroupError::FencedInstance { .. })));
+    assert_matches!(old.heartbeat().await, Err(GroupError::FencedInstance { .. }));
+    assert_matches!(old.commit().await, Err(GroupError::FencedInstance { .. }));
     let refused = old.try_fetch(old.fetching(LONG)).await;
-    assert!(matches!(refused, Err(GroupError::FencedInstance { .. })));
+    assert_matches!(refused, Err(GroupError::FencedInstance { .. }));
 }
 
 #[tokio::test]
@@ -362,7 +363,7 @@ async fn a_cursor_of_a_deleted_group_has_no_effect_in_a_new_group_of_that_name()
     new.settled().await;
     new.cursor = cursor;
     let refused = new.commit().await;
-    assert!(matches!(refused, Err(GroupError::IllegalGeneration(_))), "{refused:?}");
+    assert_matches!(refused, Err(GroupError::IllegalGeneration(_)));
     new.fetch_waiting().await;
     assert_eq!(new.values().len(), 3, "all of it comes again");
 }

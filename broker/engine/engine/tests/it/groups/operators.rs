@@ -1,5 +1,7 @@
 //! Groups as an operator sees them.
 
+use std::assert_matches;
+
 use levada_api::MemberState;
 use levada_engine::{GroupError, GroupState, GroupStats, OffsetCommit, RejectRecords, StartPosition};
 use levada_harness::{Bench, START, create, me, name, p, until};
@@ -83,17 +85,17 @@ async fn offsets_are_not_set_and_groups_not_deleted_while_members_are_active() {
     member.commit().await.expect("committed");
     for dry_run in [false, true] {
         let refused = engine.commit_group_offsets(&me(), &group("g"), reset(0), dry_run).await;
-        assert!(matches!(refused, Err(GroupError::Active(1))), "dry run: {dry_run}");
+        assert_matches!(refused, Err(GroupError::Active(1)), "dry run: {dry_run}");
     }
-    assert!(matches!(engine.delete_group(&me(), &group("g")).await, Err(GroupError::Active(1))));
+    assert_matches!(engine.delete_group(&me(), &group("g")).await, Err(GroupError::Active(1)));
     engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
     engine.commit_group_offsets(&me(), &group("g"), reset(1), false).await.expect("the group is empty");
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)]);
     engine.delete_group(&me(), &group("g")).await.expect("deleted");
     for _ in 0..2 {
-        assert!(matches!(engine.delete_group(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
-        assert!(matches!(engine.describe_group(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
-        assert!(matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
+        assert_matches!(engine.delete_group(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
+        assert_matches!(engine.describe_group(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
+        assert_matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
         assert!(engine.list_groups(&me(), None, 100).await.expect("a list").is_empty());
     }
 }
@@ -104,12 +106,12 @@ async fn a_new_broker_has_no_groups() {
     let engine = open(&bench);
     create(&engine, "t", 1, &[]).await;
     assert!(engine.list_groups(&me(), None, 100).await.expect("a list").is_empty());
-    assert!(matches!(engine.describe_group(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
-    assert!(matches!(engine.delete_group(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
+    assert_matches!(engine.describe_group(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
+    assert_matches!(engine.delete_group(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
     assert!(engine.describe_topic(&me(), &name("__consumer_offsets")).is_err(), "looking creates nothing");
     engine.close().await.expect("closed");
-    assert!(matches!(engine.list_groups(&me(), None, 100).await, Err(GroupError::Closing)));
-    assert!(matches!(engine.join_group(&me(), &group("g"), joining(&["t"])).await, Err(GroupError::Closing)));
+    assert_matches!(engine.list_groups(&me(), None, 100).await, Err(GroupError::Closing));
+    assert_matches!(engine.join_group(&me(), &group("g"), joining(&["t"])).await, Err(GroupError::Closing));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Partitions that move from member to member.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ async fn a_partition_is_given_up_with_the_next_fetch_and_only_then_taken_over() 
     new.fetch_waiting().await;
     assert_eq!(new.got, [("t".to_owned(), lost, 3, format!("t/{lost}/3"))], "it continues at what was committed");
     let stale = old.commit_offset("t", lost, 1).await;
-    assert!(matches!(stale, Err(GroupError::IllegalGeneration(none)) if refused(&none) == [("t".to_owned(), lost)]));
+    assert_matches!(stale, Err(GroupError::IllegalGeneration(none)) if refused(&none) == [("t".to_owned(), lost)]);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Groups continue in any state after a stop, a kill or a power cut.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +49,7 @@ async fn a_settled_group_continues_after_stops_and_kills() {
     pass(&bench, &engine, SESSION_MS - 1).await;
     members[0].fetch().await;
     pass(&bench, &engine, 1).await;
-    assert!(matches!(members[1].heartbeat().await, Err(GroupError::UnknownMember(_))));
+    assert_matches!(members[1].heartbeat().await, Err(GroupError::UnknownMember(_)));
     until("the other has all", async || members[0].holds().await.len() == 4).await;
 }
 
@@ -131,7 +132,7 @@ async fn a_lost_partition_stays_lost_after_a_kill() {
     let mut kept = kill(engine, vec![old, new]).into_iter();
     let engine = open(&bench);
     let old = kept.next().expect("two").at(&engine);
-    assert!(matches!(old.commit().await, Err(GroupError::UnknownMember(_))));
+    assert_matches!(old.commit().await, Err(GroupError::UnknownMember(_)));
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 3)]);
 }
 

@@ -1,5 +1,7 @@
 //! Committed offsets of groups, which are records in an internal topic.
 
+use std::assert_matches;
+
 use levada_engine::{CommittedOffset, Engine, GroupError, OffsetCommit, StartPosition};
 use levada_harness::{Bench, START, all, create, me, name, p, produce, to, until};
 use levada_model::{Offset, Timestamp};
@@ -23,7 +25,7 @@ async fn filled(bench: &Bench) -> Engine {
 async fn commits_are_returned_with_their_lag_also_after_restarts() {
     let (bench, _) = Bench::sim();
     let mut engine = filled(&bench).await;
-    assert!(matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
+    assert_matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
     let commits = vec![commit("t", 0, StartPosition::Offset(Offset(3))), commit("t", 1, StartPosition::Latest)];
     let answer = engine.commit_group_offsets(&me(), &group("g"), commits, false).await.expect("committed");
     let first = CommittedOffset {
@@ -45,7 +47,7 @@ async fn commits_are_returned_with_their_lag_also_after_restarts() {
         engine = bench.open();
     }
     assert_eq!(engine.group_offsets(&me(), &group("g")).await.expect("offsets"), answer);
-    assert!(matches!(engine.group_offsets(&me(), &group("h")).await, Err(GroupError::NotFound(_))));
+    assert_matches!(engine.group_offsets(&me(), &group("h")).await, Err(GroupError::NotFound(_)));
     let internal = engine.describe_topic(&me(), &name("__consumer_offsets")).expect("it was created");
     assert!(internal.internal);
     assert_eq!(internal.partition_count, 50);
@@ -83,7 +85,7 @@ async fn every_invalid_commit_is_named_and_none_is_applied() {
     let Err(GroupError::Offsets(faults)) = refused else { panic!("they are wrong") };
     assert_eq!(faults.iter().map(|(place, _)| *place).collect::<Vec<_>>(), [0, 2, 3]);
     assert!(faults[2].1.contains("beyond the end 5"), "{}", faults[2].1);
-    assert!(matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
+    assert_matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
 }
 
 #[tokio::test]
@@ -93,7 +95,7 @@ async fn a_dry_run_commits_nothing() {
     let commits = vec![commit("t", 0, StartPosition::Latest)];
     let answer = engine.commit_group_offsets(&me(), &group("g"), commits, true).await.expect("a dry run");
     assert_eq!(answer[0].committed, Offset(5));
-    assert!(matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_))));
+    assert_matches!(engine.group_offsets(&me(), &group("g")).await, Err(GroupError::NotFound(_)));
 }
 
 #[tokio::test]

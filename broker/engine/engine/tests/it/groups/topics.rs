@@ -1,5 +1,7 @@
 //! Topics that are created, extended, shrunk and deleted during a subscription.
 
+use std::assert_matches;
+
 use levada_engine::{AlterTopic, GroupError};
 use levada_harness::{Bench, create, me, name, p, set, until};
 use levada_model::Offset;
@@ -60,7 +62,7 @@ async fn a_topic_deleted_under_a_subscription_ends_the_wait_and_its_commits_are_
     assert_eq!(done.refused.len(), 1);
     assert_eq!(done.refused[0].2, "the topic was deleted");
     let gone = member.commit_offset("t", 0, 0).await;
-    assert!(matches!(gone, Err(GroupError::IllegalGeneration(none)) if refused(&none) == [("t".to_owned(), 0)]));
+    assert_matches!(gone, Err(GroupError::IllegalGeneration(none)) if refused(&none) == [("t".to_owned(), 0)]);
     // Another topic of the name is read from its own start.
     filled(&engine, "t", 1, 2).await;
     member.got.clear();
@@ -82,7 +84,7 @@ async fn a_group_whose_only_topic_is_deleted_is_idle_and_continues_to_wait() {
     member.fetch_waiting().await;
     engine.delete_topic(&me(), &name("t")).await.expect("deleted");
     until("nothing is held", async || member.fetch().await.membership.assignment.is_empty()).await;
-    assert!(matches!(member.commit().await, Ok(done) if done.committed.is_empty() && done.refused.is_empty()));
+    assert_matches!(member.commit().await, Ok(done) if done.committed.is_empty() && done.refused.is_empty());
     assert_eq!(engine.describe_group(&me(), &group("g")).await.expect("a group").members.len(), 1);
 }
 

@@ -1,5 +1,6 @@
 //! Assignors that are modules.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -114,7 +115,7 @@ async fn a_config_that_the_assignor_rejects_fails_the_join() {
     create(&engine, "t", 3, &[]).await;
     for join in [configured("a", r#"{"refuse":true}"#), joining("picky")] {
         let refused = engine.join_group(&me(), &group(), join).await;
-        assert!(matches!(refused, Err(GroupError::AssignorConfig { .. })), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::AssignorConfig { .. }));
     }
     host.0.busy.store(true, Ordering::SeqCst);
     engine.join_group(&me(), &group(), joining("picky")).await.expect("an unavailable assignor blocks no join");
@@ -130,12 +131,12 @@ async fn an_assignor_is_in_use_while_members_ask_for_it() {
     let uses = vec![ModuleUse::Assignor(group())];
     assert_eq!(engine.module(&me(), &named("share")).await.expect("there").used_by, uses);
     let refused = engine.delete_module(&me(), &named("share")).await;
-    assert!(matches!(&refused, Err(ModuleError::InUse { by, .. }) if *by == uses), "{refused:?}");
+    assert_matches!(&refused, Err(ModuleError::InUse { by, .. }) if *by == uses);
     let refused = engine.activate_module(&me(), &named("share"), 2).await;
-    assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::Config { .. }));
     let refuses = module(&["assignor"], json!({"refuses": true}));
     let refused = engine.put_module(&me(), &named("share"), refuses, true).await;
-    assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::Config { .. }));
     engine.leave_group(&me(), &group(), &member).await.expect("it leaves");
     assert_eq!(engine.module(&me(), &named("share")).await.expect("there").used_by, []);
     engine.activate_module(&me(), &named("share"), 2).await.expect("it is unused");
@@ -157,7 +158,7 @@ async fn a_join_fails_if_its_assignor_is_deleted_during_the_check() {
     engine.delete_module(&me(), &named("share")).await.expect("the group is still empty");
     host.hold(false);
     let refused = joins.await.expect("no panic");
-    assert!(matches!(refused, Err(GroupError::NoAssignor(_))), "{refused:?}");
+    assert_matches!(refused, Err(GroupError::NoAssignor(_)));
 }
 
 #[tokio::test]
@@ -167,7 +168,7 @@ async fn an_unknown_assignor_is_rejected() {
     create(&engine, "t", 3, &[]).await;
     for assignor in ["none", "other", "other@2"] {
         let refused = engine.join_group(&me(), &group(), joining(assignor)).await;
-        assert!(matches!(refused, Err(GroupError::NoAssignor(_))), "{refused:?}");
+        assert_matches!(refused, Err(GroupError::NoAssignor(_)));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Modules in a simulated cluster.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -56,7 +57,7 @@ fn a_module_works_at_every_node_right_after_its_upload() {
             let placed = produce(&engine, "t", vec![record("ccc", "v")]).await.records.remove(0).expect("stored");
             assert_eq!(placed.partition.0, 3, "by the length of the key");
             let refused = engine.produce(&me(), &name("t"), request(vec![record("k", "reject")])).await;
-            assert!(matches!(refused, Err(ProduceError::Records(_))), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::Records(_)));
             engine.record_filter(&me(), &of("m"), "{}").await.expect("a filter");
         }
         for node in cluster.running() {
@@ -78,7 +79,7 @@ fn a_stateful_module_is_accepted_only_when_all_nodes_know_its_world() {
         let cluster = cluster.await;
         let both = module(&["transform", "stateful"], json!({}));
         let refused = cluster.node(2).put_module(&me(), &named("m"), both.clone(), false).await;
-        assert!(matches!(refused, Err(ModuleError::OlderNode(OlderNode { node: NodeId(1), .. }))), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::OlderNode(OlderNode { node: NodeId(1), .. })));
         assert_eq!(file_count(&cluster, 2), 0);
         assert_eq!(put(&cluster.node(2), "m", module(&["transform"], json!({}))).await.version, 1);
 
@@ -177,7 +178,7 @@ fn every_node_can_try_a_new_module_and_knows_the_group_that_uses_it() {
                 .output
                 .expect("verdicts");
             assert_eq!(engine.module(&me(), &named("m")).await.expect("there").used_by, [ModuleUse::Assignor(group())]);
-            assert!(matches!(engine.delete_module(&me(), &named("m")).await, Err(ModuleError::InUse { .. })));
+            assert_matches!(engine.delete_module(&me(), &named("m")).await, Err(ModuleError::InUse { .. }));
         }
     });
 }
@@ -276,7 +277,7 @@ fn a_deletion_frees_files_and_chunks_but_not_those_of_an_upload_at_the_same_time
                 second.put_module(&who, &named("m"), wasm.clone(), false).await.expect("stored");
             });
         }
-        assert!(matches!(cluster.node(3).module(&who, &named("old")).await, Err(ModuleError::NotFound(_))));
+        assert_matches!(cluster.node(3).module(&who, &named("old")).await, Err(ModuleError::NotFound(_)));
         cluster.pass_on_all_clocks(120_000).await;
         for node in cluster.running() {
             eventually("the chunks are gone", async || {
@@ -314,7 +315,7 @@ fn every_node_knows_of_kafka_producers_of_the_assignor_of_a_group_and_of_a_delet
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             assert_eq!(engine.inspect_topic(&me(), &name("t")).await.expect("there").placed_by_kafka, 2);
             assert_eq!(engine.group_assignor(&me(), &group()).await.expect("an answer").as_deref(), Some("module:m"));
-            assert!(matches!(engine.module_wasm(&me(), &named("m"), 1).await, Err(ModuleError::NoVersion { .. })));
+            assert_matches!(engine.module_wasm(&me(), &named("m"), 1).await, Err(ModuleError::NoVersion { .. }));
         }
         eventually("the file is removed", async || file_count(&cluster, 1) == 1).await;
     });
@@ -334,9 +335,9 @@ fn the_new_contract_the_assignor_of_a_group_and_the_deletion_of_a_version_wait_f
         }
         let newer = module(&["assignor"], json!({ "imports_records": true }));
         let uploaded = engine.put_module(&me(), &named("m"), newer, false).await;
-        assert!(matches!(uploaded, Err(ModuleError::OlderNode(_))), "{uploaded:?}");
+        assert_matches!(uploaded, Err(ModuleError::OlderNode(_)));
         let deleted = engine.delete_module_version(&me(), &named("m"), 1).await;
-        assert!(matches!(deleted, Err(ModuleError::OlderNode(_))), "{deleted:?}");
+        assert_matches!(deleted, Err(ModuleError::OlderNode(_)));
         let set = engine.set_group_assignor(&me(), &group(), Some("module:m"), false).await;
         assert!(format!("{set:?}").contains("OlderNode"), "{set:?}");
     });

@@ -1,5 +1,6 @@
 //! Dry runs: the results of a version, without any effect.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -82,7 +83,7 @@ async fn a_dry_run_on_stored_records_returns_their_positions_and_stores_nothing(
     assert_eq!((all(&engine, "t", 0, 0).await.len(), engine.stats().topics), (5, 1));
     let missing = DryRunInput::Topic { topic: name("none"), from: StartPosition::Earliest, max_records: 1 };
     let missing = engine.processors.dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Transform, missing)).await;
-    assert!(matches!(missing, Err(ModuleError::Fetch(_))), "{missing:?}");
+    assert_matches!(missing, Err(ModuleError::Fetch(_)));
 }
 
 fn positions(places: &[(u32, u64)]) -> Vec<(PartitionIndex, Offset)> {
@@ -154,7 +155,7 @@ async fn a_dry_run_of_an_assignor_uses_members_and_topics() {
         assert_eq!(refused.expect_err("it is invalid").0, pointer);
     }
     let other = dry_run(ModuleWorld::Transform, group_input(&[dry_run_member("m1", None, None)]));
-    assert!(matches!(engine.processors.dry_run_module(&me(), &named("m"), other).await, Err(ModuleError::DryRun(_))));
+    assert_matches!(engine.processors.dry_run_module(&me(), &named("m"), other).await, Err(ModuleError::DryRun(_)));
 }
 
 fn dry_run_member(id: &str, instance: Option<&str>, topics: Option<&[&str]>) -> DryRunMember {
@@ -187,7 +188,7 @@ async fn records_on_which_a_module_fails_are_named_and_all_others_have_results()
     let records = [("k", "A"), ("k", "trap"), ("k", "b"), ("k", "trap"), ("k", "drop")];
     let (places, output, differences) = try_out(ModuleWorld::Transform, &records).await;
     let Ok(DryRunOutput::Verdicts(verdicts)) = output else { panic!("{output:?}") };
-    assert!(matches!(verdicts[..], [Verdict::Emit(_), Verdict::Emit(_), Verdict::Drop]), "{verdicts:?}");
+    assert_matches!(verdicts[..], [Verdict::Emit(_), Verdict::Emit(_), Verdict::Drop], "{verdicts:?}");
     assert_eq!((places, differences), (vec![1, 3], vec![0, 2]), "both versions trap");
 
     let records = [("a", "v"), ("trap", "v"), ("bb", "v")];
@@ -205,20 +206,17 @@ async fn records_on_which_a_module_fails_are_named_and_all_others_have_results()
 #[tokio::test]
 async fn an_invalid_dry_run_is_rejected() {
     let (engine, _) = two_versions().await;
-    assert!(matches!(
-        dry_run_error(&engine, dry_run(ModuleWorld::Assignor, one_record())).await,
-        ModuleError::DryRun(_)
-    ));
+    assert_matches!(dry_run_error(&engine, dry_run(ModuleWorld::Assignor, one_record())).await, ModuleError::DryRun(_));
     let stateful = dry_run_error(&engine, dry_run(ModuleWorld::Stateful, one_record())).await;
-    assert!(matches!(&stateful, ModuleError::DryRun(text) if text.contains("dry run of a processor")), "{stateful}");
+    assert_matches!(&stateful, ModuleError::DryRun(text) if text.contains("dry run of a processor"), "{stateful}");
     let none = DryRun { partition_count: Some(0), ..dry_run(ModuleWorld::Partitioner, one_record()) };
-    assert!(matches!(dry_run_error(&engine, none).await, ModuleError::DryRun(_)));
+    assert_matches!(dry_run_error(&engine, none).await, ModuleError::DryRun(_));
     let config = DryRun { config: "[".to_owned(), ..dry_run(ModuleWorld::Transform, one_record()) };
-    assert!(matches!(dry_run_error(&engine, config).await, ModuleError::Config { .. }));
+    assert_matches!(dry_run_error(&engine, config).await, ModuleError::Config { .. });
     let version = DryRun { compare_with: Some(3), ..dry_run(ModuleWorld::Transform, one_record()) };
-    assert!(matches!(dry_run_error(&engine, version).await, ModuleError::NoVersion { version: 3, .. }));
+    assert_matches!(dry_run_error(&engine, version).await, ModuleError::NoVersion { version: 3, .. });
     let many = given(&vec![("k", "v"); limits::DRY_RUN_RECORDS_MAX + 1]);
-    assert!(matches!(dry_run_error(&engine, dry_run(ModuleWorld::Transform, many)).await, ModuleError::DryRun(_)));
+    assert_matches!(dry_run_error(&engine, dry_run(ModuleWorld::Transform, many)).await, ModuleError::DryRun(_));
 }
 
 async fn dry_run_error(engine: &Node, dry_run: DryRun) -> ModuleError {
@@ -245,7 +243,7 @@ async fn few_calls_find_the_record_that_is_too_slow() {
     records[0].1 = "deadline";
     let asked = dry_run(ModuleWorld::Transform, given(&records));
     let tried = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried").tried;
-    assert!(matches!(&tried.faults[..], [(0, fault)] if fault.is_deadline()), "{:?}", tried.faults);
+    assert_matches!(&tried.faults[..], [(0, fault)] if fault.is_deadline(), "{:?}", tried.faults);
     let calls: Vec<_> = tried.logs.iter().take(3).map(|line| line.message.as_str()).collect();
     assert_eq!(calls, ["called with 200", "called with 12", "called with 1"]);
 }

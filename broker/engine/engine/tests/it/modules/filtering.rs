@@ -1,5 +1,6 @@
 //! Filters of reads.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -210,10 +211,7 @@ async fn records_before_a_filter_failure_are_delivered_and_then_the_failed_recor
         assert_eq!(reader.positions().next, [(p(0), Offset(4))], "it stands before it");
         host.0.busy.store(true, Ordering::SeqCst);
         let fault = read(&engine, request).await;
-        assert!(
-            matches!(fault, Err(FetchError::Filter { fault: ModuleCallError::Busy(_), at: None, .. })),
-            "{fault:?}"
-        );
+        assert_matches!(fault, Err(FetchError::Filter { fault: ModuleCallError::Busy(_), at: None, .. }));
     }
 }
 
@@ -236,7 +234,7 @@ async fn a_record_on_which_the_filter_fails_is_named_though_other_partitions_hav
     assert_eq!((first.len(), values(&first[0])), (1, at(&[(0, "a")])));
     produce(&engine, "t", vec![to(0, "c")]).await;
     let fault = reader.next(500, 1 << 20, Duration::ZERO).await.expect_err("its turn");
-    assert!(matches!(&fault, FetchError::Filter { at: Some(at), .. } if at.partition == p(1)), "{fault:?}");
+    assert_matches!(&fault, FetchError::Filter { at: Some(at), .. } if at.partition == p(1));
 }
 
 #[tokio::test]
@@ -278,7 +276,7 @@ async fn a_read_waits_for_a_busy_filter_until_its_timeout_and_a_stream_without_l
     host.0.busy.store(true, Ordering::SeqCst);
     let mut reader = reader.filtered(by.clone());
     let fault = reader.next(500, 1 << 20, Duration::ZERO).await;
-    assert!(matches!(fault, Err(FetchError::Filter { fault: ModuleCallError::Busy(_), .. })), "{fault:?}");
+    assert_matches!(fault, Err(FetchError::Filter { fault: ModuleCallError::Busy(_), .. }));
     let mut stream = reader.patient();
     let nothing = stream.next(500, 1 << 20, Duration::ZERO).await.expect("it continues");
     assert!(nothing.is_empty());
@@ -345,12 +343,12 @@ async fn an_invalid_filter_is_rejected_at_once() {
     let refused = async |module: &str, config: &str| {
         engine.record_filter(&me(), &of(module), config).await.map(drop).expect_err("it is refused")
     };
-    assert!(matches!(refused("none", "{}").await, ModuleError::NotFound(_)));
-    assert!(matches!(refused("f@2", "{}").await, ModuleError::NoVersion { version: 2, .. }));
-    assert!(matches!(refused("p", "{}").await, ModuleError::Config { .. }));
-    assert!(matches!(refused("f", "[").await, ModuleError::Config { .. }));
-    assert!(matches!(refused("f", r#"{"refuse": true}"#).await, ModuleError::Config { .. }));
-    assert!(matches!(refused("f", &" ".repeat(70_000)).await, ModuleError::ConfigTooLong { .. }));
+    assert_matches!(refused("none", "{}").await, ModuleError::NotFound(_));
+    assert_matches!(refused("f@2", "{}").await, ModuleError::NoVersion { version: 2, .. });
+    assert_matches!(refused("p", "{}").await, ModuleError::Config { .. });
+    assert_matches!(refused("f", "[").await, ModuleError::Config { .. });
+    assert_matches!(refused("f", r#"{"refuse": true}"#).await, ModuleError::Config { .. });
+    assert_matches!(refused("f", &" ".repeat(70_000)).await, ModuleError::ConfigTooLong { .. });
 }
 
 #[tokio::test]

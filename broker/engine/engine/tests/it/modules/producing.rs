@@ -1,5 +1,6 @@
 //! Modules in produce requests: partitioners and validators.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -83,7 +84,7 @@ async fn murmur2_replaces_a_partitioner_without_a_valid_result_and_this_is_repor
     assert_eq!(fallbacks(&engine).0, 2);
     host.0.busy.store(true, Ordering::SeqCst);
     let busy = engine.produce(&me(), &name("t"), request(vec![record("a", "v")])).await;
-    assert!(matches!(busy, Err(ProduceError::PartitionerBusy { .. })), "one that is busy is waited for: {busy:?}");
+    assert_matches!(busy, Err(ProduceError::PartitionerBusy { .. }), "one that is busy is waited for: {busy:?}");
     assert_eq!(fallbacks(&engine).0, 2);
     engine.close().await.expect("closed");
     let engine = bench.with(disk.restart()).open();
@@ -189,7 +190,7 @@ async fn there_is_no_fallback_if_only_the_partitioner_can_locate_a_first_attempt
     engine.truncate_topic(&me(), &name("t"), vec![(p(1), Offset(1)), (p(2), Offset(1))]).await.expect("truncated");
     alter(&engine, "t", &[("partitioner.config", json!({"to": 9}))]).await;
     let refused = engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await;
-    assert!(matches!(refused, Err(ProduceError::Partitioner { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ProduceError::Partitioner { .. }));
     alter(&engine, "t", &[("partitioner.config", json!({}))]).await;
     let again =
         engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await.expect("taken");
@@ -207,12 +208,9 @@ async fn a_produce_that_times_out_waiting_for_its_module_stores_nothing() {
         let refused = engine.produce(&me(), &name(setting), request(vec![record("k", "v")])).await.expect_err(setting);
         tokio::time::resume();
         assert!(refused.to_string().contains("it was not done after 30000 ms"), "{refused}");
-        assert!(
-            matches!(
-                refused,
-                ProduceError::PartitionerBusy { .. } | ProduceError::Validator { fault: ModuleCallError::Busy(_), .. }
-            ),
-            "{refused:?}"
+        assert_matches!(
+            refused,
+            ProduceError::PartitionerBusy { .. } | ProduceError::Validator { fault: ModuleCallError::Busy(_), .. }
         );
         host.hold(false);
         let stored = engine.produce(&me(), &name(setting), request(vec![record("k", "v")])).await.expect("taken");
@@ -275,7 +273,7 @@ async fn the_validator_rejects_records_with_their_indexes() {
     let wanted = [(1, "reject-1 is not for us"), (3, drops), (4, "reject-2 is not for us")];
     let wanted = wanted.map(|(place, reason)| (place, format!("validator judge rejects the record: {reason}")));
     assert_eq!(details, wanted);
-    assert!(matches!(&faults[0].1, RecordFault::Rejected { module, .. } if *module == of("judge")));
+    assert_matches!(&faults[0].1, RecordFault::Rejected { module, .. } if *module == of("judge"));
     for partition in 0..3 {
         assert_eq!(all(&engine, "t", partition, 0).await, [], "nothing is stored");
     }
@@ -291,7 +289,7 @@ async fn the_validator_rejects_records_with_their_indexes() {
         ..ExecuteRequest::default()
     };
     let executed = engine.execute_transaction(&me(), executed).await;
-    assert!(matches!(executed, Err(TransactionError::Produce { .. })), "{executed:?}");
+    assert_matches!(executed, Err(TransactionError::Produce { .. }));
     alter(&engine, "t", &[("validator", json!("none"))]).await;
     judged(&engine, &["bad", "reject"]).await.expect("there is no validator");
 }
@@ -311,17 +309,17 @@ async fn no_record_passes_a_validator_without_a_valid_result() {
     ] {
         let refused = judged(&engine, &["a", value]).await.expect_err(value);
         assert_eq!(refused.to_string(), format!("validator judge failed: {details}"));
-        assert!(matches!(&refused, ProduceError::Validator { module, .. } if *module == of("judge")));
+        assert_matches!(&refused, ProduceError::Validator { module, .. } if *module == of("judge"));
     }
     host.0.busy.store(true, Ordering::SeqCst);
     let refused = judged(&engine, &["a"]).await;
-    assert!(matches!(refused, Err(ProduceError::Validator { fault: ModuleCallError::Busy(_), .. })), "{refused:?}");
+    assert_matches!(refused, Err(ProduceError::Validator { fault: ModuleCallError::Busy(_), .. }));
     host.0.busy.store(false, Ordering::SeqCst);
     assert_eq!(judged(&engine, &["a"]).await.expect("it passes"), [0], "nothing was stored before");
     engine.close().await.expect("closed");
     let engine = bench.with(disk.restart()).open();
     let refused = judged(&engine, &["a"]).await;
-    assert!(matches!(refused, Err(ProduceError::Validator { .. })), "no host: {refused:?}");
+    assert_matches!(refused, Err(ProduceError::Validator { .. }), "no host: {refused:?}");
 }
 
 fn batch(compression: Compression, values: &[&str]) -> BytesMut {
@@ -355,7 +353,7 @@ async fn batches_with_a_record_that_the_validator_rejects_are_rejected_whole() {
         let Err(ProduceError::Rejected { batch: 1, record: 1, reason, .. }) = refused else { panic!("{refused:?}") };
         assert_eq!(reason, "reject is not for us");
         let refused = send_batches(&engine, vec![batch(compression, &["trap"])]).await;
-        assert!(matches!(refused, Err(ProduceError::Validator { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ProduceError::Validator { .. }));
     }
     assert_eq!(all(&engine, "t", 0, 0).await, []);
     let stored = send_batches(&engine, vec![batch(Compression::Zstd, &["a"]), batch(Compression::None, &["b"])])

@@ -1,5 +1,6 @@
 //! Versions of modules: activation, uses, deletion and restarts.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,9 +45,9 @@ async fn the_first_version_is_active_at_once_and_later_ones_when_they_are_activa
     assert_eq!(engine.modules(&me()).await.expect("listed"), [back]);
     assert_eq!(engine.module_wasm(&me(), &named("m"), 2).await.expect("there"), two);
     let missing = engine.activate_module(&me(), &named("m"), 4).await;
-    assert!(matches!(missing, Err(ModuleError::NoVersion { version: 4, .. })), "{missing:?}");
+    assert_matches!(missing, Err(ModuleError::NoVersion { version: 4, .. }));
     let missing = engine.activate_module(&me(), &named("m"), 0).await;
-    assert!(matches!(missing, Err(ModuleError::NoVersion { version: 0, .. })), "{missing:?}");
+    assert_matches!(missing, Err(ModuleError::NoVersion { version: 0, .. }));
 }
 
 #[tokio::test]
@@ -73,13 +74,13 @@ async fn an_invalid_module_leaves_no_files_and_the_active_version_remains() {
     let host = HostHandle::default();
     let engine = open(&bench, &host);
     let refused = engine.put_module(&me(), &named("m"), Bytes::from_static(b"\0asm"), true).await;
-    assert!(matches!(refused, Err(ModuleError::Invalid(ModuleLoadError::Invalid { .. }))), "{refused:?}");
-    assert!(matches!(engine.module(&me(), &named("m")).await, Err(ModuleError::NotFound(_))));
+    assert_matches!(refused, Err(ModuleError::Invalid(ModuleLoadError::Invalid { .. })));
+    assert_matches!(engine.module(&me(), &named("m")).await, Err(ModuleError::NotFound(_)));
     let good = put(&engine, "m", module(&TRANSFORM, json!({}))).await.module;
     let refused = engine.put_module(&me(), &named("m"), module(&[], json!({})), true).await;
-    assert!(matches!(refused, Err(ModuleError::Invalid(ModuleLoadError::MissingExport { .. }))), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::Invalid(ModuleLoadError::MissingExport { .. })));
     let large = engine.put_module(&me(), &named("m"), vec![0; limits::MODULE_BYTES_MAX + 1].into(), true).await;
-    assert!(matches!(large, Err(ModuleError::TooLarge { limit: limits::MODULE_BYTES_MAX })), "{large:?}");
+    assert_matches!(large, Err(ModuleError::TooLarge { limit: limits::MODULE_BYTES_MAX }));
     assert_eq!(engine.module(&me(), &named("m")).await.expect("there"), good);
     assert_eq!(blobs(&disk), [good.versions[0].digest.hex()]);
     assert_eq!(host.0.artifacts.lock().len(), 1);
@@ -104,11 +105,11 @@ async fn a_module_in_use_is_not_deleted_and_the_error_lists_the_uses() {
     let uses = vec![ModuleUse::Partitioner(name("b")), ModuleUse::Validator(name("a"))];
     assert_eq!(engine.module(&me(), &named("m")).await.expect("there").used_by, uses);
     let in_use = engine.delete_module(&me(), &named("m")).await;
-    assert!(matches!(&in_use, Err(ModuleError::InUse { by, .. }) if *by == uses), "{in_use:?}");
+    assert_matches!(&in_use, Err(ModuleError::InUse { by, .. }) if *by == uses);
     alter(&engine, "a", "validator", Value::Null).await.expect("altered");
     engine.delete_topic(&me(), &name("b")).await.expect("deleted");
     engine.delete_module(&me(), &named("m")).await.expect("nothing uses it");
-    assert!(matches!(engine.delete_module(&me(), &named("m")).await, Err(ModuleError::NotFound(_))));
+    assert_matches!(engine.delete_module(&me(), &named("m")).await, Err(ModuleError::NotFound(_)));
     assert_eq!(blobs(&disk), Vec::<String>::new());
     assert!(host.0.artifacts.lock().is_empty());
 }
@@ -132,28 +133,25 @@ async fn settings_that_name_modules_are_checked() {
     put(&engine, "judge", module(&TRANSFORM, json!({}))).await;
     put(&engine, "place", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 1, &[]).await;
-    assert!(matches!(setting_error(&engine, "validator", json!("module:none")).await, ModuleError::NotFound(_)));
-    assert!(matches!(
-        setting_error(&engine, "validator", json!("module:judge@2")).await,
-        ModuleError::NoVersion { .. }
-    ));
+    assert_matches!(setting_error(&engine, "validator", json!("module:none")).await, ModuleError::NotFound(_));
+    assert_matches!(setting_error(&engine, "validator", json!("module:judge@2")).await, ModuleError::NoVersion { .. });
     let world = setting_error(&engine, "validator", json!("module:place")).await;
-    assert!(matches!(world, ModuleError::Config { error: ModuleConfigError::World { .. }, .. }), "{world}");
-    assert!(matches!(setting_error(&engine, "partitioner", json!("module:judge")).await, ModuleError::Config { .. }));
+    assert_matches!(world, ModuleError::Config { error: ModuleConfigError::World { .. }, .. }, "{world}");
+    assert_matches!(setting_error(&engine, "partitioner", json!("module:judge")).await, ModuleError::Config { .. });
     for text in ["judge", "module:", "module:a b", "module:judge@0", "module:judge@x"] {
-        assert!(matches!(alter(&engine, "t", "validator", json!(text)).await, Err(TopicError::Config(_))), "{text}");
+        assert_matches!(alter(&engine, "t", "validator", json!(text)).await, Err(TopicError::Config(_)), "{text}");
     }
-    assert!(matches!(alter(&engine, "t", "validator.config", json!([])).await, Err(TopicError::Config(_))));
+    assert_matches!(alter(&engine, "t", "validator.config", json!([])).await, Err(TopicError::Config(_)));
     alter(&engine, "t", "validator", json!("module:judge")).await.expect("it is one");
     match alter(&engine, "t", "validator.config", json!({"refuse": true})).await {
         Err(TopicError::Module { setting: "validator", error }) => {
-            assert!(matches!(*error, ModuleError::Config { error: ModuleConfigError::Refused { .. }, .. }), "{error}");
+            assert_matches!(*error, ModuleError::Config { error: ModuleConfigError::Refused { .. }, .. }, "{error}");
         }
         other => panic!("it refuses the config: {other:?}"),
     }
     let config = set(&[("partitioner", json!("module:none"))]);
     let new = CreateTopic { name: name("new"), partitions: 1, config };
-    assert!(matches!(engine.create_topic(&me(), new).await, Err(TopicError::Module { setting: "partitioner", .. })));
+    assert_matches!(engine.create_topic(&me(), new).await, Err(TopicError::Module { setting: "partitioner", .. }));
 }
 
 async fn setting_error(engine: &Node, setting: &str, value: Value) -> ModuleError {
@@ -170,14 +168,14 @@ async fn a_version_that_does_not_suit_its_uses_is_not_activated() {
     create(&engine, "follows", 1, &[("validator", json!("module:m"))]).await;
     let other = module(&["partitioner"], json!({}));
     let refused = engine.put_module(&me(), &named("m"), other.clone(), true).await;
-    assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::Config { .. }));
     assert_eq!(engine.module(&me(), &named("m")).await.expect("there").versions.len(), 1, "nothing of it is kept");
     engine.put_module(&me(), &named("m"), other, false).await.expect("taken");
     let refused = engine.activate_module(&me(), &named("m"), 2).await;
-    assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::Config { .. }));
     engine.put_module(&me(), &named("m"), module(&TRANSFORM, json!({"refuses": true})), false).await.expect("taken");
     let refused = engine.activate_module(&me(), &named("m"), 3).await;
-    assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::Config { .. }));
     alter(&engine, "follows", "validator", json!("module:m@1")).await.expect("altered");
     engine.activate_module(&me(), &named("m"), 2).await.expect("it is no longer used");
 }
@@ -216,9 +214,9 @@ async fn a_lost_or_damaged_module_stops_nothing_and_an_upload_repairs_it() {
     assert_eq!(engine.modules(&me()).await.expect("listed").len(), 2);
     for module in ["lost", "damaged"] {
         let stats = engine.processors.module_stats(&me(), &of(module)).await;
-        assert!(matches!(stats, Err(ModuleError::Busy(_))), "{stats:?}");
+        assert_matches!(stats, Err(ModuleError::Busy(_)));
         let bytes = engine.module_wasm(&me(), &named(module), 1).await;
-        assert!(matches!(bytes, Err(ModuleError::Storage(_))), "{bytes:?}");
+        assert_matches!(bytes, Err(ModuleError::Storage(_)));
     }
     let mended = put(&engine, "lost", wasm.clone()).await;
     assert_eq!((mended.version, mended.created), (1, false));
@@ -256,8 +254,8 @@ async fn a_broker_without_a_host_keeps_modules_and_runs_none() {
     let engine = bench.with(disk.restart()).open_node();
     assert_eq!(engine.module_wasm(&me(), &named("m"), 1).await.expect("there"), wasm);
     let put = engine.put_module(&me(), &named("m"), wasm, true).await;
-    assert!(matches!(put, Err(ModuleError::NoHost)), "{put:?}");
-    assert!(matches!(engine.processors.module_stats(&me(), &of("m")).await, Err(ModuleError::NoHost)));
+    assert_matches!(put, Err(ModuleError::NoHost));
+    assert_matches!(engine.processors.module_stats(&me(), &of("m")).await, Err(ModuleError::NoHost));
     assert_eq!(engine.module_usage(), None);
     engine.delete_module(&me(), &named("m")).await.expect("that needs none");
 }
@@ -277,10 +275,10 @@ async fn versions_beyond_the_cap_and_a_closed_engine_are_rejected() {
     put(&engine, "m", module(&TRANSFORM, json!({ "rev": "last" }))).await;
     let more = engine.put_module(&me(), &named("m"), module(&TRANSFORM, json!({"rev": "more"})), true).await;
     let limit = limits::MODULE_VERSIONS_MAX as u64;
-    assert!(matches!(more, Err(ModuleError::TooMany { limit: got, .. }) if got == limit), "{more:?}");
+    assert_matches!(more, Err(ModuleError::TooMany { limit: got, .. }) if got == limit);
     engine.close().await.expect("closed");
     let closed = engine.put_module(&me(), &named("n"), module(&TRANSFORM, json!({})), true).await;
-    assert!(matches!(closed, Err(ModuleError::Closing)), "{closed:?}");
+    assert_matches!(closed, Err(ModuleError::Closing));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -329,7 +327,7 @@ async fn a_check_of_one_version_does_not_count_for_another_that_became_active_me
     host.hold(false);
     for refused in [alters.await.expect("no panic"), creates.await.expect("no panic")] {
         let Err(TopicError::Module { error, .. }) = refused else { panic!("it is no transform now: {refused:?}") };
-        assert!(matches!(*error, ModuleError::Config { error: ModuleConfigError::World { .. }, .. }), "{error}");
+        assert_matches!(*error, ModuleError::Config { error: ModuleConfigError::World { .. }, .. }, "{error}");
     }
 }
 
@@ -351,7 +349,7 @@ async fn a_version_is_checked_again_if_a_use_was_added_during_its_check() {
     alter(&engine, "b", "partitioner", json!("module:m")).await.expect("the active version is one");
     host.hold(false);
     let refused = activates.await.expect("no panic");
-    assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::Config { .. }));
     assert_eq!(engine.module(&me(), &named("m")).await.expect("there").active_version, 1);
 }
 

@@ -1,5 +1,6 @@
 //! Scripts and their stored interpreters. Not here: JavaScript, which the tests of the program run.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_engine::{Engine, ModuleError, PutModule};
@@ -56,9 +57,9 @@ async fn the_interpreter_is_not_listed_or_replaced_and_is_deleted_only_after_its
     put(&engine).await;
     assert_eq!(engine.modules(&me()).await.expect("listed").len(), 1);
     let replaced = engine.put_script(&me(), &interpreters, TEXT, true).await;
-    assert!(matches!(replaced, Err(ModuleError::Invalid(_))), "{replaced:?}");
+    assert_matches!(replaced, Err(ModuleError::Invalid(_)));
     let deleted = engine.delete_module(&me(), &interpreters).await;
-    assert!(matches!(deleted, Err(ModuleError::InUse { .. })), "{deleted:?}");
+    assert_matches!(deleted, Err(ModuleError::InUse { .. }));
     engine.delete_module(&me(), &named("s")).await.expect("it has no use");
     engine.delete_module(&me(), &interpreters).await.expect("it has no script");
     assert!(put(&engine).await.created);
@@ -88,7 +89,7 @@ async fn the_dry_run_of_a_text_stores_nothing() {
     let tried = report.expect("it runs").tried;
     assert_eq!((tried.version, tried.faults.len()), (0, 1));
     for module in [named("s"), ModuleImage::interpreter_name()] {
-        assert!(matches!(engine.module(&me(), &module).await, Err(ModuleError::NotFound(_))));
+        assert_matches!(engine.module(&me(), &module).await, Err(ModuleError::NotFound(_)));
     }
 }
 
@@ -115,6 +116,6 @@ fn a_script_is_rejected_while_a_node_is_older() {
             }
         });
         let refused = cluster.await.node(2).put_script(&me(), &named("s"), TEXT, true).await;
-        assert!(matches!(refused, Err(ModuleError::OlderNode(_))), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::OlderNode(_)));
     });
 }

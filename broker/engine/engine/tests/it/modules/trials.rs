@@ -1,5 +1,6 @@
 //! Trials of versions: validators, filters, and how a trial begins and ends.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -94,8 +95,8 @@ fn what_is_not_the_fault_of_the_new_version_rolls_nothing_back() {
         host.0.joins_jobs.store(true, Ordering::SeqCst);
         begin(&engine, json!({ "traps_on": "b", "deadline_above": 2, "us_a_record": 110 })).await;
         let poison = send(&engine, &["a", "trap"]).await;
-        assert!(matches!(poison, Err(ProduceError::Validator { record: Some(1), .. })), "{poison:?}");
-        assert!(matches!(send(&engine, &["reject"]).await, Err(ProduceError::Records(_))));
+        assert_matches!(poison, Err(ProduceError::Validator { record: Some(1), .. }));
+        assert_matches!(send(&engine, &["reject"]).await, Err(ProduceError::Records(_)));
         send(&engine, &["a"; 5]).await.expect("a slow batch is divided");
         host.0.busy.store(true, Ordering::SeqCst);
         assert!(send(&engine, &["b"]).await.is_err());
@@ -112,7 +113,7 @@ fn what_is_not_the_fault_of_the_new_version_rolls_nothing_back() {
         assert_eq!(values(&fetched), [(0, "b".to_owned())]);
 
         pass(Duration::from_secs(5)).await;
-        assert!(matches!(state(&engine).await, (2, Some(TrialInfo { is_running: true, .. }))));
+        assert_matches!(state(&engine).await, (2, Some(TrialInfo { is_running: true, .. })));
     });
 }
 
@@ -135,7 +136,7 @@ async fn a_trial_survives_a_restart_and_passes_when_its_time_is_over() {
     let trial = trial.expect("it is still shown");
     assert_eq!((active, trial.is_running, trial.reason), (2, false, None));
     assert_eq!(trial.ends_at, Timestamp(START.0 + HOUR_MS.cast_signed()));
-    assert!(matches!(send(&engine, &["b"]).await, Err(ProduceError::Validator { .. })));
+    assert_matches!(send(&engine, &["b"]).await, Err(ProduceError::Validator { .. }));
     engine.activate_module(&me(), &named("m"), 1).await.expect("it is activated");
     assert_eq!(state(&engine).await, (1, None));
 }
@@ -146,7 +147,7 @@ async fn a_second_trial_keeps_the_proven_version_and_a_plain_activation_ends_a_t
     begin(&engine, json!({ "n": 2 })).await;
     upload(&engine, &["transform"], json!({ "n": 3 })).await;
     assert_eq!(try_version(&engine, 3).await.expect("it begins").previous, 1);
-    assert!(matches!(try_version(&engine, 1).await, Err(ModuleError::NoTrial { .. })));
+    assert_matches!(try_version(&engine, 1).await, Err(ModuleError::NoTrial { .. }));
 
     let back = engine.activate_module(&me(), &named("m"), 1).await.expect("it is activated");
     assert_eq!(back.active_version, 1);
@@ -154,7 +155,7 @@ async fn a_second_trial_keeps_the_proven_version_and_a_plain_activation_ends_a_t
 
     try_version(&engine, 2).await.expect("it begins");
     let kept = engine.activate_module(&me(), &named("m"), 2).await.expect("it stays");
-    assert!(matches!(kept.trial, Some(TrialInfo { version: 2, is_running: false, reason: None, .. })), "{kept:?}");
+    assert_matches!(kept.trial, Some(TrialInfo { version: 2, is_running: false, reason: None, .. }), "{kept:?}");
 
     assert_eq!(try_version(&engine, 3).await.expect("it begins").previous, 2);
     put(&engine, "m", module(&["transform"], json!({ "n": 4 }))).await;
@@ -208,7 +209,7 @@ fn failures_at_all_nodes_cause_one_rollback_which_a_restarted_node_has_too() {
         let two = cluster.node(2);
         let three = cluster.node(3);
         let sent = tokio::join!(send(&one, &["b"]), send(&two, &["b"]), send(&three, &["b"]));
-        assert!(matches!(sent, (Ok(()), Ok(()), Ok(()))), "{sent:?}");
+        assert_matches!(sent, (Ok(()), Ok(()), Ok(())));
         for node in [&one, &two, &three] {
             eventually("it is rolled back", async || state(node).await.0 == 1).await;
         }
@@ -232,9 +233,9 @@ fn trials_and_time_limits_wait_for_the_upgrade_of_all_nodes() {
         let engine = cluster.node(2);
         upload(&engine, &["transform"], json!({})).await;
         let refused = try_version(&engine, upload(&engine, &["transform"], json!({ "n": 2 })).await).await;
-        assert!(matches!(refused, Err(ModuleError::OlderNode(_))), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::OlderNode(_)));
         assert_eq!(state(&engine).await, (1, None));
         let refused = engine.limit_module(&me(), &named("m"), Some(300), None).await;
-        assert!(matches!(refused, Err(ModuleError::OlderNode(_))), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::OlderNode(_)));
     });
 }

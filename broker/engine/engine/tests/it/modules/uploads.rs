@@ -1,5 +1,7 @@
 //! A kill or power cut at any write of an upload leaves the active version or the complete new one.
 
+use std::assert_matches;
+
 use levada_engine::ModuleInfo;
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{named, of, open};
@@ -102,7 +104,7 @@ async fn an_activation_is_atomic() {
             let info = found(bench, disk).await;
             let now = (info.versions.len(), info.active_version);
             assert!(now == (2, 2) || !answered, "{what}: {now:?}");
-            assert!(matches!(now, (1, 1) | (2, 1) | (2, 2)), "{what}: {now:?}");
+            assert_matches!(now, (1, 1) | (2, 1) | (2, 2), "{what}: {now:?}");
         })
         .await;
     }

@@ -1,5 +1,7 @@
 //! Receiving, locks, and the four acknowledgements.
 
+use std::assert_matches;
+
 use levada_engine::{Acknowledge, Receive, new_lock_id};
 use levada_harness::to;
 use tokio::time::timeout;
@@ -197,10 +199,10 @@ fn a_wrong_acknowledgement_changes_nothing() {
         ];
         for (index, request) in wrong.into_iter().enumerate() {
             let result = worker.acknowledge(request).await;
-            assert!(matches!(result, Err(QueueError::Invalid(_))), "{index}: {result:?}");
+            assert_matches!(result, Err(QueueError::Invalid(_)), "{index}: {result:?}");
         }
         let short = Receive { lock_ms: Some(99), accept: receipts(first), ..receiving(1, SECOND) };
-        assert!(matches!(worker.try_receive(short).await, Err(QueueError::Invalid(_))));
+        assert_matches!(worker.try_receive(short).await, Err(QueueError::Invalid(_)));
         // The other queue has finished the same offsets.
         assert_eq!(other.finish_all().await, ["a", "b"]);
         assert_lock_lost(other.acknowledge(accepting(&jobs)).await);

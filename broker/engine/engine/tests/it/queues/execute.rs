@@ -1,5 +1,7 @@
 //! An accept together with outputs, in a transaction of one request. Not here: one that stays open (`cluster`).
 
+use std::assert_matches;
+
 use levada_engine::{ExecuteRequest, TransactionError};
 use serde_json::json;
 
@@ -32,7 +34,7 @@ fn outputs_are_stored_once_and_a_retry_with_its_key_gets_the_first_result() {
         worker.engine.delete_queue(&me(), &worker.queue).await.expect("no transaction is open");
         assert!(worker.copy(&jobs, "out", Some("key")).await.expect("the key is known").duplicate);
         let before = worker.engine.describe_topic(&me(), &name("out")).expect("it exists").partitions[0].high_watermark;
-        assert!(matches!(queue_error(worker.copy(&jobs, "out", None).await), Err(QueueError::NotFound(_))));
+        assert_matches!(queue_error(worker.copy(&jobs, "out", None).await), Err(QueueError::NotFound(_)));
         let after = worker.engine.describe_topic(&me(), &name("out")).expect("it exists").partitions[0].high_watermark;
         assert_eq!(after, before, "without the queue, not even aborted records are stored");
         assert_eq!(stored(&worker.engine, "out").await, ["a", "b"]);
@@ -57,7 +59,7 @@ fn one_refused_or_finished_receipt_aborts_everything_and_the_other_receipts_stay
             );
         }
         let twice = [jobs[1].clone(), jobs[1].clone()];
-        assert!(matches!(queue_error(worker.copy(&twice, "out", None).await), Err(QueueError::Invalid(_))));
+        assert_matches!(queue_error(worker.copy(&twice, "out", None).await), Err(QueueError::Invalid(_)));
         worker.copy(&jobs[1..2], "out", Some("key")).await.expect("a failed request does not use its key");
         assert_eq!(stored(&worker.engine, "out").await, ["valid"]);
     });
@@ -69,11 +71,11 @@ fn a_refused_output_leaves_the_record_locked_and_an_accept_needs_no_output() {
         create(&worker.engine, "keyed", 1, &[("cleanup.policy", json!("compact"))]).await;
         send(&worker, "a").await;
         let jobs = expect(&worker, "a").await;
-        assert!(matches!(worker.copy(&jobs, "keyed", None).await, Err(TransactionError::Produce { .. })));
+        assert_matches!(worker.copy(&jobs, "keyed", None).await, Err(TransactionError::Produce { .. }));
         let jobs = expect_after(&worker, SECOND, "a:2").await;
 
         let empty = worker.engine.execute_transaction(&me(), worker.execution(&[])).await;
-        assert!(matches!(queue_error(empty), Err(QueueError::Invalid(_))));
+        assert_matches!(queue_error(empty), Err(QueueError::Invalid(_)));
         let request = ExecuteRequest { key: Some(("key".to_owned(), [0; 32])), ..worker.execution(&jobs) };
         for is_repeat in [false, true] {
             let executed = worker.engine.execute_transaction(&me(), request.clone()).await.expect("it is committed");

@@ -1,5 +1,7 @@
 //! Creating, changing, pausing, resetting and deleting queues, and their limits.
 
+use std::assert_matches;
+
 use levada_engine::{GroupError, GroupStart};
 use levada_harness::to;
 
@@ -16,18 +18,18 @@ fn a_put_replaces_the_settings_and_keeps_the_records_and_a_wrong_one_changes_not
         let before = worker.describe().await;
         for (topic, config) in [("u", &[][..]), ("t", &[("order", "key")][..])] {
             let result = worker.put(topic, config).await;
-            assert!(matches!(result, Err(QueueError::Conflict(_))), "{result:?}");
+            assert_matches!(result, Err(QueueError::Conflict(_)));
         }
         let new = Worker::new(&worker.engine, "new");
         for wrong in [(LOCK_MS, "99"), (DELIVERIES, "0"), (LETTERS_TOPIC, "t"), (LETTERS_TOPIC, "__audit"), ("x", "1")]
         {
             for worker in [&worker, &new] {
                 let error = worker.put("t", &[wrong]).await.expect_err("it is wrong");
-                assert!(matches!(error, QueueError::Config(_) | QueueError::Invalid(_)), "{wrong:?}: {error}");
+                assert_matches!(error, QueueError::Config(_) | QueueError::Invalid(_), "{wrong:?}: {error}");
             }
         }
-        assert!(matches!(new.put("missing", &[]).await, Err(QueueError::TopicNotFound(_))));
-        assert!(matches!(new.try_receive(receiving(1, SECOND)).await, Err(QueueError::NotFound(_))));
+        assert_matches!(new.put("missing", &[]).await, Err(QueueError::TopicNotFound(_)));
+        assert_matches!(new.try_receive(receiving(1, SECOND)).await, Err(QueueError::NotFound(_)));
         assert_eq!(worker.describe().await, before);
 
         assert!(!worker.put("t", &[(LOCK_MS, "500")]).await.expect("it is valid"));
@@ -42,9 +44,9 @@ fn queues_and_consumer_groups_share_their_names_but_not_their_lists() {
     with_queue(&[], async |_, worker| {
         let engine = &worker.engine;
         engine.join_group(&me(), &group("g"), joining(&["t"])).await.expect("it joins");
-        assert!(matches!(Worker::new(engine, "g").put("t", &[]).await, Err(QueueError::ConsumerGroup(_))));
+        assert_matches!(Worker::new(engine, "g").put("t", &[]).await, Err(QueueError::ConsumerGroup(_)));
         let joined = engine.join_group(&me(), &worker.queue, joining(&["t"])).await;
-        assert!(matches!(joined, Err(GroupError::InconsistentProtocol)), "{joined:?}");
+        assert_matches!(joined, Err(GroupError::InconsistentProtocol));
         assert!(set_offset(engine, "q", "t", 0).await.is_err());
         assert!(Worker::new(engine, "__processor.p").put("t", &[]).await.is_err());
 

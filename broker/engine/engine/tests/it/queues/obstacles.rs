@@ -1,5 +1,7 @@
 //! What could stop a queue: a limit, a missing replica, a time in the wrong unit, an unfit topic for dead letters.
 
+use std::assert_matches;
+
 use levada_engine::CreateTopic;
 use levada_harness::{set, to};
 use levada_model::{Header, NodeId, Offset, limits};
@@ -62,7 +64,7 @@ fn a_compacted_topic_is_refused_for_dead_letters() {
     with_queue(&[], async |_, worker| {
         create(&worker.engine, "c", 1, &[("cleanup.policy", json!("compact"))]).await;
         let refused = worker.put("t", &[(LETTERS_TOPIC, "c")]).await;
-        assert!(matches!(&refused, Err(QueueError::Invalid(why)) if why.contains("compacted")), "{refused:?}");
+        assert_matches!(&refused, Err(QueueError::Invalid(why)) if why.contains("compacted"));
     });
 }
 

@@ -1,5 +1,7 @@
 //! The share sessions of Kafka clients, on the same queue as other workers. Not here: their protocol (`levada_kafka`).
 
+use std::assert_matches;
+
 use levada_engine::{
     Acknowledgement, Acquired, ConsumerAction, GroupError, GroupStart, RangeAcknowledgements, ShareFetch, ShareFetched,
     ShareHeartbeat, SharePartitionError, TopicPartition, new_lock_id,
@@ -65,7 +67,7 @@ fn a_session_shares_records_with_other_workers_and_acknowledges_all_of_a_partiti
             let ranges = vec![(Offset(0)..Offset(end), Acknowledgement::Accept)];
             let acknowledgements = vec![RangeAcknowledgements { partition, ranges }];
             let fetched = run(&worker, ShareFetch { acknowledgements, ..share_fetch(lock, partition, 0) }).await;
-            assert!(matches!(fetched.acknowledged[..], [Err(SharePartitionError::LockLost)]), "{fetched:?}");
+            assert_matches!(fetched.acknowledged[..], [Err(SharePartitionError::LockLost)], "{fetched:?}");
         }
         assert_eq!(worker.describe().await.locked, 5);
         worker.accept(&other).await;
@@ -97,7 +99,7 @@ fn the_first_member_creates_a_queue_at_the_end_and_keeps_it_from_a_reset_and_a_d
 
         let reset = worker.engine.reset_queue(&me(), &worker.queue, GroupStart::Earliest).await.map(drop);
         for refused in [reset, worker.engine.delete_queue(&me(), &worker.queue).await] {
-            assert!(matches!(refused, Err(QueueError::Group(GroupError::Active(1)))), "{refused:?}");
+            assert_matches!(refused, Err(QueueError::Group(GroupError::Active(1))));
         }
         pass(46 * SECOND).await;
         worker.engine.delete_queue(&me(), &worker.queue).await.expect("the member's session has ended");

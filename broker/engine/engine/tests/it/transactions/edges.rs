@@ -1,5 +1,7 @@
 //! Isolation of transactions: their producer ids, and the effects of rejected requests.
 
+use std::assert_matches;
+
 use bytes::{Bytes, BytesMut};
 use levada_coordinator::TransactionHandle;
 use levada_engine::{Acks, BatchesRequest, EngineOptions, ProduceError, TransactionError};
@@ -50,9 +52,9 @@ async fn a_producer_of_transactions_writes_nothing_outside_of_them_and_others_be
         for (epoch, sequence) in [(epoch, i32::from(is_open)), (ProducerEpoch(i16::MAX), 0)] {
             let once = Idempotence::Producer { id, epoch, sequence: Sequence(sequence) };
             let refused = engine.produce(&me(), &name("t"), ProduceRequest { once, ..request(vec![to(0, "x")]) }).await;
-            assert!(matches!(refused, Err(ProduceError::UnknownProducer(of, _)) if of == id), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::UnknownProducer(of, _)) if of == id);
             let refused = engine.produce_batches(&me(), &name("t"), built(None, (id, epoch, sequence))).await;
-            assert!(matches!(refused, Err(ProduceError::Batch { .. })), "{refused:?}");
+            assert_matches!(refused, Err(ProduceError::Batch { .. }));
         }
     }
     one.end(COMMIT).await;
@@ -61,13 +63,13 @@ async fn a_producer_of_transactions_writes_nothing_outside_of_them_and_others_be
     engine.close().await.expect("closed");
     engine = bench.open();
     let refused = engine.produce_batches(&me(), &name("t"), built(None, (id, ProducerEpoch(i16::MAX), 0))).await;
-    assert!(matches!(refused, Err(ProduceError::Batch { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ProduceError::Batch { .. }));
     engine
         .produce_batches(&me(), &name("t"), built(None, (plain, plain_epoch, 0)))
         .await
         .expect("it is of no transaction");
     let begun = engine.begin_transaction(&me(), plain, plain_epoch).await;
-    assert!(matches!(begun, Err(TransactionError::UnknownProducer(..))), "{begun:?}");
+    assert_matches!(begun, Err(TransactionError::UnknownProducer(..)));
     let mut one = Transactor::start(&engine, "one").await;
     one.send("t", vec![to(0, "b")]).await;
     one.end(COMMIT).await;

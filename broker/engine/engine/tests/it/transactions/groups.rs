@@ -1,5 +1,7 @@
 //! Offsets of groups in transactions: when they are visible, and restarts.
 
+use std::assert_matches;
+
 use levada_engine::{
     AssignorName, GroupError, GroupStart, JoinGroup, OffsetCommit, TransactionError, TransactionOffset,
     TransactionOffsets,
@@ -97,7 +99,7 @@ async fn offsets_of_an_aborted_transaction_are_gone_and_the_next_transaction_is_
     one.end(ABORT).await;
     assert_eq!((stand(&engine, "g").await, stand(&engine, "h").await), (Some(vec![(0, 2)]), None));
     let late = engine.add_transaction_offsets(&me(), first, offsets("g", None, &[(0, 5)])).await;
-    assert!(matches!(late, Err(TransactionError::Ended { outcome: ABORT })), "{late:?}");
+    assert_matches!(late, Err(TransactionError::Ended { outcome: ABORT }));
     one.add("g", &[(1, 1)]).await;
     engine.end_transaction(&me(), first, ABORT).await.expect("the same end again");
     one.end(COMMIT).await;
@@ -173,7 +175,7 @@ async fn a_member_commits_its_own_partitions_and_a_zombie_is_fenced() {
     let mut one = Transactor::start(&engine, "one").await;
     one.try_add(offsets("g", Some(&zombie), &[(0, 2)])).await.expect("it holds it");
     let outsider = one.try_add(offsets("g", None, &[(0, 2)])).await;
-    assert!(matches!(outsider, Err(TransactionError::Group(GroupError::Active(1)))), "{outsider:?}");
+    assert_matches!(outsider, Err(TransactionError::Group(GroupError::Active(1))));
     one.end(COMMIT).await;
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 2)]);
     let heir = joined(&engine).await;
@@ -191,7 +193,7 @@ async fn a_member_commits_its_own_partitions_and_a_zombie_is_fenced() {
     })
     .await;
     let fenced = one.try_add(offsets("g", Some(&zombie), &[(0, 3)])).await;
-    assert!(matches!(fenced, Err(TransactionError::Group(GroupError::UnknownMember(_)))), "{fenced:?}");
+    assert_matches!(fenced, Err(TransactionError::Group(GroupError::UnknownMember(_))));
     one.end(COMMIT).await;
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 2)]);
 }
@@ -221,7 +223,7 @@ async fn a_half_finished_transaction_does_not_block_a_group() {
     .await;
     assert_eq!(stand(&engine, "g").await, Some(vec![(0, 4)]));
     let late = engine.add_transaction_offsets(&me(), left, offsets("g", None, &[(0, 8)])).await;
-    assert!(matches!(late, Err(TransactionError::Ended { outcome: ABORT })), "{late:?}");
+    assert_matches!(late, Err(TransactionError::Ended { outcome: ABORT }));
     let internal = engine.describe_topic(&me(), &name("__consumer_offsets")).expect("it is there");
     let partition = &internal.partitions[partition_of("g") as usize];
     assert_eq!(partition.last_stable_offset, partition.high_watermark, "nothing holds up its compaction");

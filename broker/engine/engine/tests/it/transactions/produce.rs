@@ -1,5 +1,7 @@
 //! Producing records in a transaction, and ending it.
 
+use std::assert_matches;
+
 use bytes::BytesMut;
 use levada_api::PartitionState;
 use levada_engine::{Acks, AlterTopic, BatchesRequest, PartitionError, ProduceError, StoreError, TransactionError};
@@ -79,10 +81,10 @@ async fn a_retry_with_its_sequence_is_recognised_and_sequences_begin_again_with_
     assert!(one.send_at("t", 2, vec![to(0, "c")]).await.duplicate);
     assert!(!one.send_at("t", 3, vec![to(0, "d")]).await.duplicate);
     let gap = one.send_at("t", 9, vec![to(0, "no")]).await.records.remove(0).expect_err("a gap");
-    assert!(matches!(
+    assert_matches!(
         &*gap,
         StoreError::Partition(PartitionError::Rejected(AppendError::OutOfOrderSequence { expected: Sequence(4), .. }))
-    ));
+    );
     one.end(COMMIT).await;
     assert!(!one.send_at("t", 0, vec![to(0, "e")]).await.duplicate);
     one.end(COMMIT).await;
@@ -128,10 +130,10 @@ async fn a_request_with_a_sequence_needs_one_partition_and_all_requests_need_ack
     };
     let both = with(Some(Sequence(0)), Acks::All, vec![to(0, "a"), to(1, "b")]);
     let refused = engine.produce(&me(), &name("t"), both).await.expect_err("two partitions");
-    assert!(matches!(refused, ProduceError::OnePartition(_)));
+    assert_matches!(refused, ProduceError::OnePartition(_));
     let unanswered = with(None, Acks::None, vec![to(0, "a")]);
     let refused = engine.produce(&me(), &name("t"), unanswered).await.expect_err("no answer");
-    assert!(matches!(refused, ProduceError::TransactionAcks));
+    assert_matches!(refused, ProduceError::TransactionAcks);
     let request = BatchesRequest {
         partition: p(0),
         bytes: built(transaction, 0, &["a"]),
@@ -140,7 +142,7 @@ async fn a_request_with_a_sequence_needs_one_partition_and_all_requests_need_ack
         transaction: Some(transaction),
     };
     let refused = engine.produce_batches(&me(), &name("t"), request).await.expect_err("no answer");
-    assert!(matches!(refused, ProduceError::TransactionAcks));
+    assert_matches!(refused, ProduceError::TransactionAcks);
     assert_eq!(marks(&engine, "t"), (0, 0, 0));
 }
 
@@ -203,7 +205,7 @@ async fn records_after_the_end_are_rejected_and_the_next_transaction_is_unchange
     };
     match engine.produce(&me(), &name("t"), late).await {
         Err(ProduceError::Transaction(error)) => {
-            assert!(matches!(*error, TransactionError::Ended { outcome: COMMIT }), "{error}");
+            assert_matches!(*error, TransactionError::Ended { outcome: COMMIT }, "{error}");
         }
         other => panic!("it was to be refused: {other:?}"),
     }
@@ -251,7 +253,7 @@ async fn records_and_markers_both_get_the_brokers_time() {
         once: Idempotence::Transaction { transaction: one.begin().await, sequence: None },
         ..request(vec![record("", "v")])
     };
-    assert!(matches!(engine.produce(&me(), &name("t"), keyless).await, Err(ProduceError::Records(_))));
+    assert_matches!(engine.produce(&me(), &name("t"), keyless).await, Err(ProduceError::Records(_)));
     one.end(ABORT).await;
 }
 

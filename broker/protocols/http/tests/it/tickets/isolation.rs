@@ -1,6 +1,8 @@
 //! The holder of a ticket gets every route and every frame, and never sees a marker that only another customer's
 //! records have.
 
+use std::assert_matches;
+
 use http::Method;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
@@ -270,10 +272,8 @@ async fn no_frame_shows_the_records_of_another_customer() {
             write_own(&shop, 2).await;
         }
     }
-    assert!(
-        matches!(&table[..], [first @ Value::String(_), second] if first == second),
-        "a row keeps its key: {table:?}"
-    );
+    assert_matches!(&table[..], [first @ Value::String(_), second] if first == second,
+        "a row keeps its key: {table:?}");
 }
 
 /// Each order belongs to shop 8 for as long as its parcel has the marker. All marked parcels are identical.

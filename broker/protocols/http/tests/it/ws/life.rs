@@ -1,5 +1,6 @@
 //! How long a socket stays open: topics without records, silent and slow clients, fast senders, and a shutdown.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
@@ -50,7 +51,7 @@ async fn pings_keep_a_subscription_open_until_a_record_arrives() {
     client.credit(10).await;
     for _ in 0..10 {
         let message = timeout(PATIENCE, client.inner.next()).await.expect("a ping in time");
-        assert!(matches!(message, Some(Ok(Message::Ping(_)))), "{message:?}");
+        assert_matches!(message, Some(Ok(Message::Ping(_))));
     }
     // The client answers pings only while it reads.
     let (_, records) = tokio::join!(store(&harness, "t", &["1"]), client.records(1));

@@ -1,5 +1,7 @@
 //! The calls about the store, and the backups that come by themselves.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use levada_access::{AccessChange, AuditEntry, Grant, Subject};
 use levada_backup::list_backups;
@@ -21,9 +23,9 @@ fn the_default_store_stays_untouched_until_a_topic_needs_it() {
             (described.state, described.id, described.topics_without_tier),
             (StoreState::Unused, None, vec![name("t")])
         );
-        assert!(matches!(node.backup_service.back_up(&me(), None).await, Err(BackupError::Unused)));
-        assert!(matches!(node.backup_service.take_over(&me()).await, Err(BackupError::Unused)));
-        assert!(matches!(node.backup_service.forget_store(&me()).await, Err(BackupError::Unused)));
+        assert_matches!(node.backup_service.back_up(&me(), None).await, Err(BackupError::Unused));
+        assert_matches!(node.backup_service.take_over(&me()).await, Err(BackupError::Unused));
+        assert_matches!(node.backup_service.forget_store(&me()).await, Err(BackupError::Unused));
         assert_eq!(node.backup_service.list_backups(&me()).await.expect("a list"), []);
         assert_eq!([Call::Put, Call::Get, Call::List].map(|call| site.bucket.calls(call)), [0; 3]);
 

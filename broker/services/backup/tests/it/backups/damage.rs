@@ -1,6 +1,8 @@
 //! Each kind of object with each kind of damage, at each door: the sweep, a backup, `verify`, a dry run, a restore, and
 //! a repair.
 
+use std::assert_matches;
+
 use levada_backup::{BadObject, ObjectKind, StoreDescription, Verified, VerifyOptions};
 use levada_engine::{ColdReadError, FetchError, TransactionOutcome};
 use levada_fake_host::module;
@@ -218,7 +220,7 @@ fn a_restore_names_all_bad_objects_and_the_rest_has_errors_and_gaps_in_their_pla
         let node = new.node(1);
         assert_eq!(paths_of(&describe(&node).await.health.bad), [changed.as_str(), missing.as_str()]);
         let error = try_all(&node, "t", 0, 3).await.expect_err("it is missing");
-        assert!(matches!(error, FetchError::Store(ColdReadError::Damaged { .. })), "{error}");
+        assert_matches!(error, FetchError::Store(ColdReadError::Damaged { .. }), "{error}");
         assert_eq!(all(&node, "t", 0, 6).await, numbered(6..9));
         let fetched = fetch(&node, "c", 0, StartPosition::Offset(Offset(3))).await.expect("a read");
         assert_eq!((fetched.gaps[0].from, fetched.gaps[0].to), (Offset(3), Offset(6)));

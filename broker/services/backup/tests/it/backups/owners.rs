@@ -1,5 +1,7 @@
 //! Two clusters with one store: after a restore, and after a copy of a data directory has started.
 
+use std::assert_matches;
+
 use levada_backup::ClaimError;
 
 use super::*;
@@ -15,7 +17,7 @@ async fn two_backups(site: &Site) -> BackupId {
 }
 
 async fn assert_stopped(site: &Site) {
-    assert!(matches!(site.node(1).backup_service.back_up(&me(), None).await, Err(BackupError::TakenOver)));
+    assert_matches!(site.node(1).backup_service.back_up(&me(), None).await, Err(BackupError::TakenOver));
     assert_eq!(state(site).await, StoreState::TakenOver);
 }
 
@@ -46,7 +48,7 @@ fn a_restore_at_any_step_of_a_sweep_is_whole_or_fails() {
                 assert_eq!(all(&new.node(1), "t", 0, 0).await, numbered(0..3));
                 assert_stopped(&site).await;
             } else {
-                assert!(matches!(restored, Err(RestoreError::Claim(ClaimError::Swept(_)))), "{restored:?}");
+                assert_matches!(restored, Err(RestoreError::Claim(ClaimError::Swept(_))));
                 assert_eq!(state(&site).await, StoreState::Ok);
             }
         });
@@ -65,7 +67,7 @@ fn a_restore_fails_if_a_whole_sweep_comes_before_its_claim() {
             pass_sweep().await;
             drop(pause);
         });
-        assert!(matches!(restored, Err(RestoreError::Claim(ClaimError::Swept(_)))), "{restored:?}");
+        assert_matches!(restored, Err(RestoreError::Claim(ClaimError::Swept(_))));
         assert_eq!(paths(&site, ".claim"), [""; 0]);
         restore(new.restore_options(), &|_| ()).await.expect("the newest backup is whole, and the directory is empty");
     });

@@ -1,5 +1,6 @@
 //! Queues in backups and after restores.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -65,7 +66,7 @@ fn a_restored_queue_is_paused_has_no_webhook_and_begins_at_its_oldest_open_recor
         assert_eq!(worker.receive(10).await, []);
         worker.pause(false).await;
         assert_eq!(summary(&worker.receive(10).await), "1 2 3 4");
-        assert!(matches!(worker.acknowledge(accepting(&jobs)).await, Err(QueueError::LockLost { .. })));
+        assert_matches!(worker.acknowledge(accepting(&jobs)).await, Err(QueueError::LockLost { .. }));
         assert_eq!(all(&worker.engine, "t.dead-letter", 0, 0).await, numbered(0..1));
     });
 }

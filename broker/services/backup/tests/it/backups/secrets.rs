@@ -1,5 +1,6 @@
 //! No credential and no key goes into the bucket, and what a restored cluster has instead.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use levada_access::{AccessChange, Fingerprint, Grant, SecretKind, Subject, Token, TrustChange};
@@ -114,7 +115,7 @@ fn a_restored_cluster_takes_the_token_of_the_administrator_and_stops_an_old_node
         drop(site.launch(2));
         site.restart(1).await;
         assert!(site.node(1).allows(&log_in().expect("it logs in again"), Operation::Alter, Resource::Cluster));
-        assert!(matches!(site.node(2).failed().await, NodeFailure::OtherCluster { .. }));
+        assert_matches!(site.node(2).failed().await, NodeFailure::OtherCluster { .. });
         site.lose_disk(2);
         site.restart(2).await;
         assert!(site.node(2).is_cluster_secured());

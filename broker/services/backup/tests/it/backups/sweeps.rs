@@ -1,5 +1,7 @@
 //! What a sweep deletes, and what it keeps.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use levada_object_store::{Store, names};
 
@@ -142,7 +144,7 @@ fn a_backup_that_arrives_after_the_sweep_has_passed_it_is_not_restored_and_stops
             pass_sweep().await;
             drop(pause);
         });
-        assert!(matches!(dry_run(&site, Some(late.id)).await, Err(RestoreError::Claim(_))));
+        assert_matches!(dry_run(&site, Some(late.id)).await, Err(RestoreError::Claim(_)));
         pass(KEEP / 2).await;
         assert_eq!((paths(&site, &late.id.to_string()).len(), state(&site).await), (0, StoreState::Ok));
     });

@@ -1,5 +1,6 @@
 //! The restore of one topic into the running cluster.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -483,10 +484,7 @@ fn of_two_requests_for_one_name_one_succeeds_although_calls_of_the_store_fail() 
             let both =
                 join(try_restore(&nodes[0], wanted("t", "new")), try_restore(&nodes[1], wanted("t", "new"))).await;
             let is_taken = RestoreTopicError::NameTaken(name("new")).to_string();
-            assert!(
-                matches!(&both, (Ok(_), Err(error)) | (Err(error), Ok(_)) if error.to_string() == is_taken),
-                "{both:?}"
-            );
+            assert_matches!(&both, (Ok(_), Err(error)) | (Err(error), Ok(_)) if error.to_string() == is_taken);
             assert_eq!(all(&site.node(1), "new", 0, 0).await, numbered(0..30));
         });
     }
@@ -506,7 +504,7 @@ fn a_restore_needs_its_permissions_and_space_and_is_audited() {
             Grant::new(ResourceKind::Topic, Pattern::Literal, "t2", &[Operation::Create]),
         ] {
             let denied = node.backup_service.restore_topic(&admin, wanted("t", "t2")).await;
-            assert!(matches!(denied, Err(RestoreTopicError::Backup(BackupError::Denied(_)))), "{denied:?}");
+            assert_matches!(denied, Err(RestoreTopicError::Backup(BackupError::Denied(_))));
             let grant = AccessChange::Grant(Subject::new("admin").expect("a name"), grant);
             node.change_access(&operator(), vec![grant]).await.expect("granted");
         }

@@ -1,5 +1,6 @@
 //! Replays at every node of a cluster, while leaders change, records leave the disks, and images are behind.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_engine::{FetchError, OffsetQuery, StartPosition};
@@ -64,7 +65,7 @@ fn a_node_whose_image_lacks_the_objects_waits_and_says_nothing_of_a_range() {
         let node = site.node(late);
         for from in [StartPosition::Offset(Offset(0)), StartPosition::Time(Timestamp(0))] {
             let result = fetch(&node, "t", 0, from).await;
-            assert!(matches!(result, Err(FetchError::Store(_))), "{result:?}");
+            assert_matches!(result, Err(FetchError::Store(_)));
         }
         let lifting = async {
             pass(SECOND).await;
@@ -101,7 +102,7 @@ fn a_follower_that_begins_again_before_it_knows_the_first_upload_reports_no_high
         site.lift(records_rule);
         eventually("the copy has begun again", async || local_start(late) == Offset(8)).await;
         let result = fetch(&site.node(late), "t", 0, StartPosition::Offset(Offset(0))).await;
-        assert!(matches!(result, Err(FetchError::Store(_))), "{result:?}");
+        assert_matches!(result, Err(FetchError::Store(_)));
         site.lift(metadata);
         assert_eq!(all(&site.node(late), "t", 0, 0).await, records(0..8));
     });

@@ -1,5 +1,6 @@
 //! With a store that works, no reader notices where its records are.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -224,10 +225,8 @@ fn only_offsets_below_the_log_start_are_out_of_range() {
             }
             let error =
                 fetch(&node, "t", 0, StartPosition::Offset(Offset(start - 1))).await.expect_err("it is removed");
-            assert!(
-                matches!(error, FetchError::BelowStart { log_start_offset, .. } if log_start_offset.0 == start),
-                "{error}"
-            );
+            assert_matches!(error, FetchError::BelowStart { log_start_offset, .. } if log_start_offset.0 == start,
+                "{error}");
             assert_eq!(all(&node, "t", 0, start).await, records(start..14));
             assert_eq!(find(&node, OffsetQuery::Time(Timestamp(0))).await, Some((start, Some(0))));
         }

@@ -1,5 +1,7 @@
 //! A table has each committed record once, whatever fails.
 
+use std::assert_matches;
+
 use levada_engine::{Election, Service, TransactionOutcome};
 use levada_harness::simulate;
 use levada_history::Dice;
@@ -83,7 +85,7 @@ fn during_an_outage_retention_waits_for_the_table_and_truncation_counts_as_skipp
         write(&node, 0, 0..3).await;
         write(&node, 1, 3..6).await;
         fails_with(&node, "s3://sim").await;
-        assert!(matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(_))));
+        assert_matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(_)));
         site.jump_clock(1, 60_000);
         node.run_maintenance().await;
         node.truncate_topic(&me(), &name("t"), vec![(p(1), Offset(2))]).await.expect("it exists");
@@ -169,9 +171,7 @@ fn damaged_files_are_named_and_only_metadata_stop_the_table() {
         let metadata = url.strip_prefix("s3://sim/").expect("the bucket");
 
         site.bucket.damage(metadata, 100);
-        assert!(
-            matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(error)) if error.is_damage())
-        );
+        assert_matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(error)) if error.is_damage());
         site.kill(1);
         site.restart(1).await;
         let node = site.node(1);

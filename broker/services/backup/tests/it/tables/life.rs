@@ -1,5 +1,6 @@
 //! A table without failures: when it commits, and how it follows its topic.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -125,7 +126,7 @@ fn a_table_follows_its_schema_and_partitions_and_begins_again_when_it_is_turned_
         assert_eq!(numbers(&site, &node).await, [1, 2, 3]);
 
         alter(&node, None, &[("iceberg.enable", json!(false))]).await;
-        assert!(matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::NotFound(_))));
+        assert_matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::NotFound(_)));
         assert_eq!((node.table_status("t").await, node.tables.table_names(&me())), (None, vec![]));
         node.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(1))]).await.expect("it exists");
         alter(&node, None, &[("iceberg.enable", json!(true))]).await;

@@ -1,5 +1,6 @@
 //! A store that is down, slow, full, misnamed or damaged stops uploads and local retention, and nothing else.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -99,7 +100,7 @@ fn a_node_with_a_wrong_url_writes_nothing_there_and_calls_no_record_lost() {
         maintain(&site).await;
         assert_eq!((wrong.paths(), starts(&site, 1)), (vec![], (0, 3)));
         let error = try_all(&site.node(1), "t", 0, 0).await.expect_err("it is cold");
-        assert!(matches!(error, FetchError::Store(ColdReadError::Unavailable { .. })), "{error}");
+        assert_matches!(error, FetchError::Store(ColdReadError::Unavailable { .. }), "{error}");
         assert!(error.to_string().contains("check that --store-url is the same on all nodes"), "{error}");
         site.stop(1).await;
         is_wrong.store(false, Ordering::Relaxed);
@@ -146,7 +147,7 @@ fn a_damaged_manifest_stops_only_its_partition_until_it_is_repaired_or_its_recor
             maintain(&site).await;
             assert_eq!((row(&site).end, starts(&site, 1)), (Offset(4), (0, 3)));
             let error = try_all(&site.node(1), "t", 0, 0).await.expect_err("it is cold");
-            assert!(matches!(error, FetchError::Store(ColdReadError::Damaged { .. })), "{error}");
+            assert_matches!(error, FetchError::Store(ColdReadError::Damaged { .. }), "{error}");
             assert!(error.to_string().contains(&manifest), "{error}");
             if is_repaired {
                 site.bucket.damage(&manifest, 10);

@@ -1,5 +1,6 @@
 //! Which topics get a tier, which changes of them are rejected, and what a cluster needs for it.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -34,7 +35,7 @@ fn has_tier(node: &Node, topic: &str) -> bool {
 
 #[track_caller]
 fn assert_store_required(result: Result<(), TopicError>, text: &str) {
-    assert!(matches!(&result, Err(TopicError::StoreRequired(message)) if message.contains(text)), "{result:?}");
+    assert_matches!(&result, Err(TopicError::StoreRequired(message)) if message.contains(text));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! `k@t` is a record with key `k` and time `t`. `out:k@t=v` is a row for the topic `out`.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -319,6 +320,6 @@ async fn until_closes_windows_and_is_rejected_without_stream_time() {
     }
     for timeless in [json!({}), json!({"aggregate": {"count": {}}})] {
         let rejected = try_some(&engine, document(timeless), 10, Some(1), None).await;
-        assert!(matches!(&rejected, Err(ProcessorError::Document(fields)) if fields[0].0 == "/until"), "{rejected:?}");
+        assert_matches!(&rejected, Err(ProcessorError::Document(fields)) if fields[0].0 == "/until");
     }
 }

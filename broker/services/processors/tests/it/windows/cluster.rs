@@ -1,5 +1,7 @@
 //! Processors in a simulated cluster. Not here: runs under random faults (`failover`).
 
+use std::assert_matches;
+
 use levada_engine::ModuleError;
 use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};
 
@@ -88,7 +90,7 @@ fn a_task_that_is_cut_off_from_the_metadata_does_not_disturb_its_successor() {
         }
         assert_eq!(engine.processors.processor_logs(&me(), &called(P), before, 1_000).await.expect("lines").lines, []);
         let stale = cluster.node(cut).processors.processor_state(&me(), &called(P), StateQuery::default()).await;
-        assert!(matches!(stale, Err(ProcessorError::Cluster(_) | ProcessorError::Busy { .. })), "{stale:?}");
+        assert_matches!(stale, Err(ProcessorError::Cluster(_) | ProcessorError::Busy { .. }));
         cluster.heal();
         eventually("the task is back", async || {
             (0..3).any(|partition| cluster.replicas(controller, "in", partition).leader == Some(cluster.id(cut)))
@@ -141,7 +143,7 @@ fn a_new_version_is_tested_and_takes_over_on_all_nodes_and_a_reset_works_without
         process(&engine, vec![one_each(1).remove(0)]).await;
         let wrong = module(&["aggregator"], json!({"state_version": 2, "migrate_fails": true}));
         let refused = engine.put_module(&me(), &modules::named("m"), wrong, true).await;
-        assert!(matches!(refused, Err(ModuleError::StateConflict { .. })), "only another node has state: {refused:?}");
+        assert_matches!(refused, Err(ModuleError::StateConflict { .. }), "only another node has state: {refused:?}");
         process(&engine, one_each(1).split_off(1)).await;
         modules::put(&engine, "m", module(&["aggregator"], json!({"state_version": 2}))).await;
         process(&engine, one_each(2)).await;
@@ -163,14 +165,12 @@ fn a_failure_on_one_node_stops_all_tasks_until_the_processor_is_resumed_at_any_n
         let engine = cluster.node(cluster.leader("in", 1).await);
         modules::put(&engine, "m", module(&["transform"], json!({}))).await;
         put(&engine, failing(Then::Pause, spec(vec![transform("m")]))).await;
-        assert!(matches!(reset(&engine).await, Err(ProcessorError::Running)));
+        assert_matches!(reset(&engine).await, Err(ProcessorError::Running));
         produce(&engine, "in", in_partition(0, [record("k", "reject")])).await;
         pass(Duration::from_secs(2)).await;
         produce(&engine, "in", one_each(1)).await;
         pass(Duration::from_secs(2)).await;
-        assert!(
-            matches!(info(&engine).await.state, ProcessorState::Failed { at: Some(at), .. } if at.partition == p(0))
-        );
+        assert_matches!(info(&engine).await.state, ProcessorState::Failed { at: Some(at), .. } if at.partition == p(0));
         assert!(out(&engine, "out", 0).await.is_empty());
         let last = ProcessorReset { start: StartPosition::Tail(1), dry_run: false };
         engine.processors.reset_processor(&me(), &called(P), last).await.expect("it has stopped");

@@ -1,6 +1,8 @@
 //! A running processor that repartitions holds stream time back, so that sorted input is never late. All in simulated
 //! time.
 
+use std::assert_matches;
+
 use levada_engine::{Idempotence, ProduceRequest};
 use levada_harness::processors::parsed;
 use levada_harness::{Cluster, Node, pass, simulate};
@@ -182,7 +184,7 @@ fn a_cluster_with_an_older_node_gets_no_release_record_and_no_newer_field() {
         let spec = aggregating(by_pointer(final_count()));
         let newer = ProcessorSpec { time_unit: Some(levada_model::TimeUnit::Seconds), ..spec.clone() };
         let refused = engine.processors.put_processor(&me(), &called(P), newer).await;
-        assert!(matches!(&refused, Err(ProcessorError::Document(at)) if at[0].0 == "/timestamp/unit"), "{refused:?}");
+        assert_matches!(&refused, Err(ProcessorError::Document(at)) if at[0].0 == "/timestamp/unit");
         put(&engine, spec).await;
         pass(Duration::from_secs(2)).await;
         process(&engine, in_partition(0, records("a@1 a@11 a@2"))).await;

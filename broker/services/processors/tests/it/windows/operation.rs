@@ -1,5 +1,6 @@
 //! Queries, new documents, new versions of modules, resets and deletions.
 
+use std::assert_matches;
 use std::io::{Read, Seek};
 
 use levada_engine::ModuleError;
@@ -52,7 +53,7 @@ async fn another_window_size_is_refused_until_a_reset() {
     broker.process("a@1 a@11 a@12").await;
     let preview = broker.reset(StartPosition::Tail(2), true).await.expect("a preview");
     assert_eq!((preview.discarded_entries, preview.tasks[0].position, preview.tasks[0].lag), (2, 1, 2));
-    assert!(matches!(broker.reset(StartPosition::Tail(2), false).await, Err(ProcessorError::Running)));
+    assert_matches!(broker.reset(StartPosition::Tail(2), false).await, Err(ProcessorError::Running));
     for paused in [false, true] {
         pause(&broker, paused).await;
         assert_eq!(conflict(&broker, longer()).await, "/window/tumbling/size_ms");
@@ -167,18 +168,12 @@ async fn a_version_that_cannot_take_over_the_state_is_refused_and_the_old_one_co
         let version =
             broker.put_module(&me(), &named, module(&["aggregator"], document), false).await.expect("stored").version;
         let refused = broker.activate_module(&me(), &named, version).await;
-        assert!(
-            matches!(&refused, Err(ModuleError::StateConflict { reason, .. }) if reason.contains(word)),
-            "{refused:?}"
-        );
+        assert_matches!(&refused, Err(ModuleError::StateConflict { reason, .. }) if reason.contains(word));
         let pinned = aggregating(by_module(&format!("m@{version}"), sessions.clone()));
         assert_eq!(conflict(&broker, pinned).await, "/aggregate/module");
     }
     let refused = broker.put_module(&me(), &named, module(&["aggregator"], json!({"no_merge": true})), true).await;
-    assert!(
-        matches!(&refused, Err(ModuleError::StateConflict { reason, .. }) if reason.contains("merge")),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Err(ModuleError::StateConflict { reason, .. }) if reason.contains("merge"));
     broker.process("a@2 b@20").await;
     assert_eq!(broker.rows().await, ["a[1,2)=2"]);
 }
@@ -214,7 +209,7 @@ async fn a_version_is_not_deleted_before_a_paused_processor_has_migrated_its_sta
     pause(&broker, true).await;
     modules::put(&broker, "m", module(&["aggregator"], json!({"state_version": 2}))).await;
     let refused = broker.delete_module_version(&me(), &modules::named("m"), 1).await;
-    assert!(matches!(refused, Err(ModuleError::InUse { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::InUse { .. }));
     pause(&broker, false).await;
     broker.process("a@2").await;
     broker.delete_module_version(&me(), &modules::named("m"), 1).await.expect("nothing needs it");

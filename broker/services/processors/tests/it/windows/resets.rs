@@ -1,6 +1,8 @@
 //! Resets and deletions in a simulated cluster, whose node is delayed or killed while another node changes the
 //! processor.
 
+use std::assert_matches;
+
 use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};
 use tokio::task::JoinHandle;
 
@@ -80,7 +82,7 @@ fn a_reset_is_rejected_if_another_node_resumes_the_processor_before_its_command(
             pause(&engine, false).await;
             cluster.heal();
             let result = resetting.await.expect("no panic");
-            assert!(matches!(result, Err(ProcessorError::Running)), "{result:?}");
+            assert_matches!(result, Err(ProcessorError::Running));
             check_positions(&engine, spec, 3).await;
         });
     }

@@ -3,6 +3,7 @@
 
 mod sink_formats;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use levada_api::RedriveOutcome;
@@ -340,7 +341,7 @@ async fn dry_runs_of_processors_and_modules_get_json_and_list_the_records_that_d
             DryRun { world, version: None, script: None, config, input, compare_with: None, partition_count: None };
         let tried =
             broker.processors.dry_run_module(&me(), &modules::named("f"), request).await.expect("it runs").tried;
-        assert!(matches!(&tried.output, Ok(DryRunOutput::Verdicts(all)) if *all == [Verdict::Pass, Verdict::Drop]));
+        assert_matches!(&tried.output, Ok(DryRunOutput::Verdicts(all)) if *all == [Verdict::Pass, Verdict::Drop]);
         let [(1, fault)] = &tried.faults[..] else { panic!("{:?}", tried.faults) };
         assert!(fault.to_string().contains("does not fit schema 1"), "{fault}");
     }

@@ -7,6 +7,8 @@ mod clocks;
 mod errors;
 mod options;
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use levada_engine::ModuleError;
 use levada_extension::{Event, Events, ModuleCallError, Moment, Reaction, Stateful, decode_reactions};
@@ -281,7 +283,7 @@ fn a_new_config_and_a_new_version_keep_states_and_timers_and_a_reset_discards_th
 
         let failing = json_module(json!({"state_version": 2, "migrate_fails": true}), counter);
         let refused = broker.put_module(&me(), &modules::named("counter"), failing, true).await;
-        assert!(matches!(refused, Err(ModuleError::StateConflict { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::StateConflict { .. }));
         modules::put(&broker, "counter", json_module(json!({"version": 2}), counter)).await;
         pass(SETTLE_TIME).await;
         assert_eq!(keys(&broker).await, ["a=2@503", "b=1@102"], "an equal state version migrates nothing");

@@ -1,6 +1,8 @@
 //! The document of a stateful processor: its checks, its changes, and its outputs as sinks. The module is
 //! [`stateful_counter`].
 
+use std::assert_matches;
+
 use levada_engine::ModuleError;
 use levada_extension::{Events, ModuleCallError, Moment, Reaction, Stateful};
 use levada_fake_host::{stateful_counter, stateful_module};
@@ -102,7 +104,7 @@ async fn another_config_grace_expiry_and_output_keep_states_and_timers_and_anoth
 
     let wall = counter(&json!({"clock": "wall"}), json!({}));
     let refused = refusal(&broker, P, wall.clone()).await;
-    assert!(matches!(&refused, ProcessorError::StateConflict { field, .. } if field == "/stateful/clock"), "{refused}");
+    assert_matches!(&refused, ProcessorError::StateConflict { field, .. } if field == "/stateful/clock", "{refused}");
     pause(&broker, true).await;
     broker.reset(StartPosition::Latest, false).await.expect("it is paused");
     put(&broker, wall).await;
@@ -117,18 +119,16 @@ async fn a_version_becomes_active_only_with_the_world_the_config_and_a_migration
     broker.process("a@1").await;
     for wasm in [module(&["aggregator"], json!({})), stateful_counter(json!({"refuses": true}))] {
         let refused = broker.put_module(&who, &named, wasm, true).await;
-        assert!(matches!(refused, Err(ModuleError::Config { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ModuleError::Config { .. }));
     }
     let broken = stateful_counter(json!({"state_version": 2, "migrate_fails": true}));
     let refused = broker.put_module(&who, &named, broken.clone(), true).await;
-    assert!(matches!(refused, Err(ModuleError::StateConflict { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ModuleError::StateConflict { .. }));
     let version = broker.put_module(&who, &named, broken, false).await.expect("it is stored").version;
     let refused = refusal(&broker, P, counter(&json!({"module": format!("m@{version}")}), json!({}))).await;
-    assert!(
-        matches!(&refused, ProcessorError::StateConflict { field, .. } if field == "/stateful/module"),
-        "{refused}"
-    );
-    assert!(matches!(broker.delete_module(&who, &named).await, Err(ModuleError::InUse { .. })));
+    assert_matches!(&refused, ProcessorError::StateConflict { field, .. } if field == "/stateful/module",
+        "{refused}");
+    assert_matches!(broker.delete_module(&who, &named).await, Err(ModuleError::InUse { .. }));
 
     modules::put(&broker, "m", stateful_counter(json!({"state_version": 2}))).await;
     broker.process("a@2").await;
@@ -163,7 +163,7 @@ async fn a_document_with_another_version_and_config_tests_the_migration_with_tha
     put(&broker, counter(&json!({"config": migrates}), json!({}))).await;
     broker.process("a@1").await;
     let refused = refusal(&broker, P, counter(&json!({"module": "m@2"}), json!({}))).await;
-    assert!(matches!(refused, ProcessorError::StateConflict { .. }), "{refused}");
+    assert_matches!(refused, ProcessorError::StateConflict { .. }, "{refused}");
     put(&broker, plain()).await;
     put(&broker, counter(&json!({"module": "m@2", "config": migrates}), json!({}))).await;
     broker.process("a@2").await;
@@ -221,10 +221,8 @@ fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
         });
         for spec in own.into_iter().chain([plain()]) {
             let refused = refusal(&engine, P, spec).await;
-            assert!(
-                matches!(refused, ProcessorError::OlderNode(OlderNode { node, .. }) if node == cluster.id(1)),
-                "{refused}"
-            );
+            assert_matches!(refused, ProcessorError::OlderNode(OlderNode { node, .. }) if node == cluster.id(1),
+                "{refused}");
         }
         put(&engine, parsed(&json!({"aggregate": {"count": {}}}))).await;
     });

@@ -1,5 +1,7 @@
 //! The mistakes that fail a change before its first write, and the suspicions that `strict_changes` stops.
 
+use std::assert_matches;
+
 use levada_api::SqlRequest;
 use levada_harness::{me, simulate};
 use levada_queries::QueryCause;
@@ -96,7 +98,7 @@ fn with_strict_changes_a_warning_stops_a_statement_before_its_first_write() {
             ("DELETE FROM t WHERE id = 1900000000", 1, "seconds"),
         ] {
             let error = strict(sql).await.expect_err(sql);
-            assert!(matches!(error.cause, QueryCause::Suspicious { rows, .. } if rows == expected_rows), "{error}");
+            assert_matches!(error.cause, QueryCause::Suspicious { rows, .. } if rows == expected_rows, "{error}");
             assert!(error.to_string().contains(reason), "{error}");
             assert_eq!(error.position.expect("a position").length as usize, sql.len());
         }
@@ -117,7 +119,7 @@ fn strict_changes_stop_a_principal_at_each_node_and_tell_nothing_without_the_per
         let strict = SqlRequest { strict_changes: true, ..sql_request("DELETE FROM t WHERE n > 0") };
         for node in [1, 2, 3].map(|node| cluster.node(node)) {
             let error = node.try_sql(&editor, strict.clone()).await.expect_err("it is suspicious");
-            assert!(matches!(error.cause, QueryCause::Suspicious { rows: 2, .. }), "{error}");
+            assert_matches!(error.cause, QueryCause::Suspicious { rows: 2, .. }, "{error}");
             assert!(error.to_string().contains("many"), "{error}");
             let error = node.try_sql(&writer, strict.clone()).await.expect_err("it needs read").to_string();
             assert!(error.contains("writer may not") && !error.contains("many"), "{error}");

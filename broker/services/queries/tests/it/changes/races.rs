@@ -1,5 +1,6 @@
 //! No change is lost beside other statements, producers, transactions and failovers.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -181,7 +182,7 @@ fn a_statement_waits_for_an_open_transaction_only_if_that_can_hide_its_row() {
             assert!(node.now().0 - before.0 < 1_000);
             assert!(warnings(&node, "UPDATE t SET n = 1 WHERE m = 1").await.contains("behind an open transaction"));
             let error = node.try_sql(&me(), SqlRequest { wait_ms: Some(10), ..sql_request(VOTE) }).await.unwrap_err();
-            assert!(matches!(&error.cause, QueryCause::Busy(text) if text.contains("open transaction")), "{error}");
+            assert_matches!(&error.cause, QueryCause::Busy(text) if text.contains("open transaction"), "{error}");
 
             let end = async {
                 pass(Duration::from_secs(1)).await;

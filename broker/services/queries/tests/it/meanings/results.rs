@@ -1,5 +1,6 @@
 //! What a stored result keeps of its query, and what a query of an earlier release says about itself.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_harness::processors::called;
@@ -123,7 +124,7 @@ fn an_older_query_with_a_wrong_result_says_so_to_each_reader() {
             make_older(&node, "q", &format!("CREATE STREAM q AS {text}")).await;
             for sql in ["DESCRIBE q", "SELECT * FROM q", "SELECT * FROM later"] {
                 let lines = node.sql(sql).await;
-                assert!(matches!(warnings_of(&lines)[..], [only] if only.contains(cause)), "{text}: {lines:?}");
+                assert_matches!(warnings_of(&lines)[..], [only] if only.contains(cause), "{text}: {lines:?}");
             }
             assert!(json!(node.rows("SHOW QUERIES").await).to_string().contains(cause), "{text}");
             node.sql("DROP STREAM later DELETE TOPIC; DROP STREAM q DELETE TOPIC").await;
@@ -193,7 +194,7 @@ fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
             ["DATE_FORMAT(ROWTIME, 'yyyy')", "TO_CHAR(ROWTIME, 'YYYY')", "SPLIT_INDEX('a', ',', n)", "PROCTIME()"]
         {
             let error = node.error(&format!("CREATE STREAM q AS SELECT {value} AS v FROM sales")).await;
-            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{value}: {error:?}");
+            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{value}: {error:?}");
             node.sql(&format!("SELECT {value} AS v FROM sales")).await;
         }
         node.sql("CREATE TABLE sums AS SELECT SUM(ALL n) AS n FROM sales").await;
@@ -206,7 +207,7 @@ fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
                 levada_processors::to_spec(&serde_json::from_value(document).expect("a document"), String::new());
             let processor = called("p");
             let put = node.processors.put_processor(&me(), &processor, spec.expect("it is valid")).await;
-            assert!(matches!(put, Err(ProcessorError::OlderNode(_))), "{field}: {put:?}");
+            assert_matches!(put, Err(ProcessorError::OlderNode(_)), "{field}: {put:?}");
         }
         check(
             &node,
@@ -238,10 +239,7 @@ fn beside_an_older_node_the_forms_of_postgres_run_but_are_not_stored() {
             node.sql(query).await;
             for kind in ["TABLE", "VIEW", "MATERIALIZED VIEW"] {
                 let error = node.error(&format!("CREATE {kind} q AS {query}")).await;
-                assert!(
-                    matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))),
-                    "{query}: {error:?}"
-                );
+                assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{query}: {error:?}");
             }
         }
     });

@@ -1,5 +1,6 @@
 //! Joins where timing, partitions or size could change the result.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -120,7 +121,7 @@ fn a_join_waits_for_the_writers_of_its_table_and_names_one_that_is_paused() {
         assert_eq!(column(&results(&node, "out").await, "name"), json!(["ADA", "B", "C", "D"]));
         assert_eq!(info(&node, "out").await.tasks[0].waiting, None);
         let state = node.processors.processor_state(&me(), &called("out"), StateQuery::default()).await;
-        assert!(matches!(state, Err(ProcessorError::Stateless(_))), "{state:?}");
+        assert_matches!(state, Err(ProcessorError::Stateless(_)));
     });
 }
 

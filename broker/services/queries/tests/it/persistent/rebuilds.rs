@@ -9,6 +9,8 @@ mod readers;
 mod seeded;
 mod views;
 
+use std::assert_matches;
+
 use levada_access::AccessChange;
 use levada_api::{ApplySql, SqlFile, SqlRequest};
 use levada_engine::FetchError;
@@ -97,11 +99,11 @@ fn a_table_gets_only_its_differences_and_a_stream_begins_after_its_old_records()
             assert_eq!(column(&stored(&node, "sums").await[before..], "total"), json!([null, 5]));
             assert_eq!(node.rows("SELECT * FROM paid").await.len(), 3);
         }
-        assert!(matches!(push.error().await.cause, QueryCause::NamesChanged));
+        assert_matches!(push.error().await.cause, QueryCause::NamesChanged);
         let resumed = node.queries.run(&me(), SqlRequest { cursor: push.cursor, ..follow }).await;
         assert_says(resumed.map(drop).expect_err("the cursor is old"), "rebuilt");
         let old = fetch(&node, "paid", 0, StartPosition::Offset(Offset(1))).await;
-        assert!(matches!(old, Err(FetchError::BelowStart { .. })));
+        assert_matches!(old, Err(FetchError::BelowStart { .. }));
         node.sql("INSERT INTO orders VALUES ('a', 100, 'paid')").await;
         assert_eq!(sums(&node).await.0, json!([110, 5]));
 

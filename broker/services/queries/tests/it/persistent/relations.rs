@@ -1,5 +1,6 @@
 //! Inner queries, ranks and `OVER` in queries that continue: the records that they write, and their rows after faults.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -290,7 +291,7 @@ fn newer_relations_and_functions_are_stored_only_when_all_nodes_know_them() {
         ];
         for (kind, query) in queries {
             let error = node.error(&format!("CREATE {kind} q AS {query}")).await;
-            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{query}: {error:?}");
+            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{query}: {error:?}");
             node.sql(query).await;
         }
 

@@ -1,5 +1,7 @@
 //! The times and the keys of the records that a query writes, and rows before 1970.
 
+use std::assert_matches;
+
 use levada_harness::{me, simulate};
 use levada_model::{FEATURE_LEVEL, Feature};
 use levada_processors::{ProcessorError, to_spec};
@@ -125,7 +127,7 @@ fn while_a_node_is_older_no_document_has_the_timestamp_of_a_sink() {
         let document = json!({"sources": [{"topic": "s"}], "sink": {"topic": "out", "row": {"timestamp": "at"}}});
         let spec = to_spec(&serde_json::from_value(document.clone()).expect("a document"), document.to_string());
         let put = node.processors.put_processor(&me(), &called("p"), spec.expect("it is valid")).await;
-        assert!(matches!(&put, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/row/timestamp"), "{put:?}");
+        assert_matches!(&put, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/row/timestamp");
     });
 }
 

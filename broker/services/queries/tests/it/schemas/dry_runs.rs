@@ -1,5 +1,6 @@
 //! The dry run of a schema.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_api::{DryRunSchema, SchemaDryRun};
@@ -51,7 +52,7 @@ fn it_tries_decoded_and_plain_records_and_stores_nothing() {
         assert!(Arc::ptr_eq(&before, &node.processors.engine().image().registry));
 
         let error = try_run(&node, &me(), "t-value", json!({"schema": "{"})).await.expect_err("no schema");
-        assert!(matches!(error.cause, QueryCause::Registry(RegistryError::Invalid(_))), "{error:?}");
+        assert_matches!(error.cause, QueryCause::Registry(RegistryError::Invalid(_)), "{error:?}");
     });
 }
 

@@ -1,5 +1,7 @@
 //! What statements write in the formats with schemas, and what they register for that.
 
+use std::assert_matches;
+
 use levada_engine::RegistryError;
 use levada_harness::processors::called;
 use levada_harness::simulate;
@@ -89,7 +91,7 @@ fn a_new_column_is_a_new_version_and_an_incompatible_sink_changes_nothing() {
         let ids = versions(&node, "out-value");
         assert!(ids.len() == 2 && image.registry.schemas[&ids[1]].text.contains("Out"), "{ids:?}");
         let error = node.error(&format!("{create} b AS a FROM s")).await;
-        assert!(matches!(error.cause, QueryCause::Registry(RegistryError::Incompatible { .. })), "{error:?}");
+        assert_matches!(error.cause, QueryCause::Registry(RegistryError::Incompatible { .. }), "{error:?}");
         // The value's schema is valid, and the statement is not.
         node.error("CREATE STREAM bad WITH (VALUE_FORMAT='AVRO', REPLICAS=9) AS SELECT a FROM s").await;
         let error = node.error(r#"CREATE STREAM bad WITH (VALUE_FORMAT='AVRO') AS SELECT a AS "a b" FROM s"#).await;
@@ -130,7 +132,7 @@ fn an_insert_uses_the_latest_version_and_its_defaults_and_a_declaration_register
         assert_eq!(["t-value", "own-value", "later-value"].map(|subject| versions(&node, subject).len()), [1, 1, 0]);
         assert_eq!(versions(&node, "t-value"), [id]);
         let error = node.error("INSERT INTO t VALUES ('z', 1), (NULL, 2)").await;
-        assert!(matches!(error.cause, QueryCause::Produce(_)), "{error:?}");
+        assert_matches!(error.cause, QueryCause::Produce(_), "{error:?}");
         assert_eq!(stored(&node, "t").await.len(), 2);
     });
 }
@@ -147,7 +149,7 @@ fn a_document_needs_a_schema_that_its_sink_decodes() {
             let sink = json!({"topic": "out", "row": row});
             let document = json!({"sources": [{"topic": "s"}], "row": {"columns": "k STRING"}, "sink": sink});
             let errors = wrong_fields(&node, &document).await;
-            assert!(matches!(&errors[..], [(at, _)] if at == pointer), "{errors:?}");
+            assert_matches!(&errors[..], [(at, _)] if at == pointer, "{errors:?}");
         }
     });
 }
@@ -162,15 +164,16 @@ fn no_format_with_schemas_is_stored_while_a_node_is_older() {
         let node = cluster.node(2);
         node.sql("CREATE STREAM s (a INT); CREATE STREAM out").await;
         let error = node.error("CREATE SOURCE STREAM t (a INT) WITH (VALUE_FORMAT='AVRO')").await;
-        assert!(
-            matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. }))),
+        assert_matches!(
+            error.cause,
+            QueryCause::Processor(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })),
             "{error:?}"
         );
         let document =
             json!({"sources": [{"topic": "s"}], "row": {"format": {"key": "json_sr"}}, "sink": {"topic": "out"}});
         let spec = levada_processors::to_spec(&serde_json::from_value(document).expect("a document"), String::new());
         let put = node.processors.put_processor(&me(), &called("p"), spec.expect("it is valid")).await;
-        assert!(matches!(put, Err(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. }))), "{put:?}");
+        assert_matches!(put, Err(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })));
     });
 }
 
@@ -201,7 +204,7 @@ fn a_conflict_names_the_column_that_would_move_or_that_the_subject_lacks() {
             ("INSERT INTO t VALUES ('x', 1, 2)", "no field for the column more"),
         ] {
             let error = node.error(sql).await;
-            assert!(matches!(error.cause, QueryCause::Registry(RegistryError::Incompatible { .. })), "{error:?}");
+            assert_matches!(error.cause, QueryCause::Registry(RegistryError::Incompatible { .. }), "{error:?}");
             assert!(error.to_string().contains(part), "{error}");
         }
         assert_eq!(versions(&node, "out-value").len(), 2);

@@ -1,5 +1,6 @@
 //! Streams, tables and functions; `INSERT` and `DELETE`; `SHOW`, `DESCRIBE` and `EXPLAIN`.
 
+use std::assert_matches;
 use std::sync::atomic::AtomicU32;
 
 use levada_engine::ProduceError;
@@ -73,9 +74,9 @@ fn a_name_is_kept_replaced_or_dropped_only_as_the_statement_says() {
             "CREATE FUNCTION g(INT) RETURNS INT AS MODULE 'none'",
             "CREATE AGGREGATE FUNCTION g(INT) RETURNS INT AS MODULE 'm'",
         ] {
-            assert!(matches!(node.error(sql).await.cause, QueryCause::Module(_)), "{sql}");
+            assert_matches!(node.error(sql).await.cause, QueryCause::Module(_), "{sql}");
         }
-        assert!(matches!(node.error("CREATE STREAM s (a INT) WITH (REPLICAS=2)").await.cause, QueryCause::Topic(_)));
+        assert_matches!(node.error("CREATE STREAM s (a INT) WITH (REPLICAS=2)").await.cause, QueryCause::Topic(_));
         assert_eq!(catalog(&node), before);
 
         node.sql(
@@ -202,7 +203,7 @@ fn of_two_nodes_that_declare_one_name_at_once_one_succeeds() {
         let ((Ok(done), Err(error)) | (Err(error), Ok(done))) = tokio::join!(a, b) else {
             panic!("expected one error")
         };
-        assert!(matches!(&error.cause, QueryCause::Sql(found) if found.kind == NameConflict), "{error:?}");
+        assert_matches!(&error.cause, QueryCause::Sql(found) if found.kind == NameConflict, "{error:?}");
         let topics = column(&cluster.node(1), "SHOW TOPICS", "name").await;
         assert_eq!(topics, [json!("customers"), json!("orders"), done[0]["topic"].clone()]);
     });
@@ -223,18 +224,16 @@ fn nothing_of_sql_is_stored_while_a_node_is_older() {
         let before = catalog(&node);
         for sql in [ORDERS, r#"CREATE STREAM s AS SELECT a FROM "in""#] {
             let error = node.error(sql).await;
-            assert!(
-                matches!(
-                    error.cause,
-                    QueryCause::Processor(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. }))
-                ),
+            assert_matches!(
+                error.cause,
+                QueryCause::Processor(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })),
                 "{error:?}"
             );
         }
         let document =
             json!({"sources": [{"topic": "in"}], "steps": [{"select": {"where": "a"}}], "sink": {"topic": "out"}});
         let errors = super::persistent::wrong_fields(&node, &document).await;
-        assert!(matches!(&errors[..], [(at, why)] if at == "/steps/0/select" && why.contains("upgrade")), "{errors:?}");
+        assert_matches!(&errors[..], [(at, why)] if at == "/steps/0/select" && why.contains("upgrade"), "{errors:?}");
         assert_eq!(catalog(&node), before);
 
         level.store(FEATURE_LEVEL, Ordering::Relaxed);

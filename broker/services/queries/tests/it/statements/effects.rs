@@ -1,5 +1,7 @@
 //! What statements and resets say about a pipeline that they change, and what its readers learn.
 
+use std::assert_matches;
+
 use levada_engine::StartPosition;
 use levada_harness::{me, name, p, simulate};
 use levada_model::{Feature, Offset};
@@ -225,7 +227,7 @@ fn a_push_query_ends_only_when_one_of_its_own_names_changes() {
             node.sql(change).await;
             for viewer in &mut viewers[1..] {
                 let error = viewer.error().await;
-                assert!(matches!(error.cause, QueryCause::NamesChanged), "{change}: {error}");
+                assert_matches!(error.cause, QueryCause::NamesChanged, "{change}: {error}");
             }
         });
     }

@@ -1,5 +1,6 @@
 //! The permissions of each statement, and what lists show.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
@@ -147,10 +148,8 @@ fn stages_are_audited_and_need_the_sources_of_their_query_but_not_the_topic_betw
         principal(&node, "bob", &others).await;
         let last =
             node.processors.set_owner(&Principal::operator(), &called("cities"), "bob").await.expect("it exists");
-        assert!(
-            matches!(&last.state, ProcessorState::Failed { reason, .. } if reason.contains("read topic customers")),
-            "{last:?}"
-        );
+        assert_matches!(&last.state, ProcessorState::Failed { reason, .. } if reason.contains("read topic customers"),
+            "{last:?}");
         assert_eq!(image(&node).processors[&called("cities.1")].owner.as_str(), "bob");
     });
 }

@@ -1,5 +1,7 @@
 //! Persistent queries as processors: their names, their replacement, and their stages as one.
 
+use std::assert_matches;
+
 use levada_engine::StartPosition;
 use levada_harness::{create, me, name, simulate};
 use levada_processors::{ProcessorError, ProcessorReset, ProcessorState, to_spec};
@@ -107,14 +109,14 @@ fn a_replacement_adds_and_removes_stages_only_after_a_reset() {
             (&once, twice.clone(), json!(["joined"])),
         ] {
             assert_eq!(column(&node, "SELECT total FROM joined LIMIT 1", "total").await, [5]);
-            assert!(matches!(node.error(sql).await.cause, QueryCause::Processor(ProcessorError::StateConflict { .. })));
+            assert_matches!(node.error(sql).await.cause, QueryCause::Processor(ProcessorError::StateConflict { .. }));
             node.sql("PAUSE joined").await;
             node.processors.reset_processor(&me(), &called("joined"), EARLIEST).await.expect("it is paused");
             assert_eq!(node.sql(sql).await[0]["processors"], processors);
             assert!(image(&node).processors.values().all(|stage| stage.paused));
             node.sql("RESUME joined").await;
             let error = node.error(&conflicting).await;
-            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::StateConflict { .. })), "{error:?}");
+            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::StateConflict { .. }), "{error:?}");
         }
         assert_eq!(node.rows("SELECT * FROM joined").await, vec![json!({"total": 5, "city": "Faro"}); 3]);
         assert_eq!(internal_topics(&node), ["__processor.joined.groups", "__processor.joined.state"]);
@@ -131,10 +133,10 @@ fn the_stages_of_a_query_are_paused_reset_resumed_and_deleted_together() {
         let first = called("cities.1");
         let processors = cluster.node(2).processors;
         let rows_id = image(&node).topics[&name("__processor.cities.1.rows")].id;
-        assert!(matches!(processors.reset_processor(&me(), &first, EARLIEST).await, Err(ProcessorError::Running)));
+        assert_matches!(processors.reset_processor(&me(), &first, EARLIEST).await, Err(ProcessorError::Running));
         for stage in ["cities.1", "cities"] {
             let refused = put(&node, stage, &copy("customers", "orders")).await;
-            assert!(matches!(refused, Err(ProcessorError::PartOfQuery { query, .. }) if query.as_str() == "cities"));
+            assert_matches!(refused, Err(ProcessorError::PartOfQuery { query, .. }) if query.as_str() == "cities");
         }
 
         let info = processors.pause_processor(&me(), &first, true).await.expect("it exists");

@@ -1,5 +1,6 @@
 //! `INSERT … ON CONFLICT` and `RETURNING`: their results, that they are atomic, and where they are refused.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -272,7 +273,7 @@ fn a_statement_that_would_not_be_atomic_is_refused() {
         .await;
         let far_ahead =
             node.error("INSERT INTO t (id, ROWTIME) VALUES ('b', 9000000000000) ON CONFLICT DO NOTHING").await;
-        assert!(matches!(far_ahead.cause, QueryCause::Produce(_)), "{far_ahead}");
+        assert_matches!(far_ahead.cause, QueryCause::Produce(_), "{far_ahead}");
         assert_eq!(number(&node, "SELECT n FROM t").await, 2);
     });
 }

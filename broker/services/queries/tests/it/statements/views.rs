@@ -1,5 +1,6 @@
 //! Views: how queries read them, their names, their permissions, and what changes under a query.
 
+use std::assert_matches;
 use std::sync::atomic::AtomicU32;
 
 use levada_harness::{me, simulate};
@@ -167,7 +168,7 @@ fn a_view_or_a_ticket_is_accepted_only_when_all_nodes_know_its_sql() {
         let counts = "SELECT window_start, COUNT(*) FROM TUMBLE(orders, ROWTIME, INTERVAL '1' DAY) GROUP BY ALL";
         node.sql(&format!("{ORDERS}; CREATE TABLE counts AS {counts}")).await;
         let error = node.error(LARGE).await;
-        assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{error:?}");
+        assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{error:?}");
 
         level.store(Feature::Views.level(), Ordering::Relaxed);
         cluster.stop(1).await;
@@ -185,12 +186,12 @@ fn a_view_or_a_ticket_is_accepted_only_when_all_nodes_know_its_sql() {
             "TABLE v AS SELECT id, GENERATE_ARRAY(1, id) FROM lists",
         ] {
             let error = node.error(&format!("CREATE {newer}")).await;
-            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{newer}: {error:?}");
+            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{newer}: {error:?}");
         }
         for newer in ["LIVE SELECT id FROM lists", "SELECT DISTINCT ON (ns) id FROM lists"] {
             let query = TicketQuery { sql: newer.to_owned(), ..TicketQuery::default() };
             let error = node.queries.check_ticket_query(&me(), &query).await.expect_err("an older node cannot run it");
-            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{newer}: {error:?}");
+            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{newer}: {error:?}");
         }
     });
 }

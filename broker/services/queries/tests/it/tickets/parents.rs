@@ -1,5 +1,7 @@
 //! A customer with so many parent rows that their list is packed.
 
+use std::assert_matches;
+
 use levada_api::NamedQuery;
 use levada_harness::{produce, simulate};
 use levada_model::{Feature, TicketQuery};
@@ -99,7 +101,7 @@ fn the_bearer_reads_which_limit_its_parents_exceed() {
         let mut live = open(&node, &format!("LIVE {IN_CARDS}")).await.expect("the query starts");
         for error in [open(&node, IN_CARDS).await.err().expect("it fails"), live.failure().await] {
             let BearerError::Shown(error) = error else { panic!("{error:?}") };
-            assert!(matches!(error.cause, QueryCause::MembershipTooLarge), "{error:?}");
+            assert_matches!(error.cause, QueryCause::MembershipTooLarge, "{error:?}");
         }
     });
 }

@@ -1,6 +1,8 @@
 //! What pages need of push queries: the order of a top, feeds over lost connections, notice of a stopped writer, and
 //! room for all.
 
+use std::assert_matches;
+
 use levada_api::SqlRequest;
 use levada_harness::{me, produce};
 use levada_queries::QueryCause;
@@ -180,6 +182,6 @@ fn with_full_memory_small_tiles_continue_and_count_for_the_limit_of_queries() {
         for customer in FEW_QUERIES..FEW_QUERIES + in_memory {
             viewers.push(watch(&node, with_params(tile, &[json!(customer)])).await.0);
         }
-        assert!(matches!(node.error(&tile.replace('?', "-1")).await.cause, QueryCause::Busy(_)));
+        assert_matches!(node.error(&tile.replace('?', "-1")).await.cause, QueryCause::Busy(_));
     });
 }

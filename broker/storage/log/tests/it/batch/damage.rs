@@ -1,5 +1,7 @@
 //! Bytes that are not a whole, valid batch are rejected, with the reason.
 
+use std::assert_matches;
+
 use levada_log::{BatchError, BatchHeader, HEADER_BYTES, NewBatch, RecordsError};
 use levada_model::{Compression, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, limits};
 use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
@@ -102,13 +104,13 @@ fn fields_that_contradict_the_format_or_each_other_are_named() {
         batch[at..at + bytes.len()].copy_from_slice(bytes);
         reseal(&mut batch);
         let error = parse(&batch).expect_err(name);
-        assert!(matches!(error, BatchError::Field { field, .. } if field == name), "{name}: {error}");
+        assert_matches!(error, BatchError::Field { field, .. } if field == name, "{name}: {error}");
     }
     let mut batch = bytes_of(NewBatch::default(), &[(Timestamp(1), text("x"))]);
     batch[ATTRIBUTES_AT + 1] = 0x10;
     reseal(&mut batch);
     let error = parse(&batch).expect_err("a transaction without a producer");
-    assert!(matches!(error, BatchError::Field { field: "producer id of a transactional batch", .. }), "{error}");
+    assert_matches!(error, BatchError::Field { field: "producer id of a transactional batch", .. }, "{error}");
 }
 
 /// A batch whose records are `records` and whose header declares `count` of them.

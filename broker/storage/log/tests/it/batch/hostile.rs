@@ -1,6 +1,7 @@
 //! Bytes that are sent to make a server use too much memory or panic. Memory is counted by thread, so these run beside
 //! other tests; what zstd's C code takes is bounded by its window and not counted here.
 
+use std::assert_matches;
 use std::io::Write;
 
 use bytes::{Bytes, BytesMut};
@@ -79,8 +80,9 @@ fn a_bomb_of_any_codec_stops_at_the_limit() {
         let bomb =
             bytes_of(NewBatch { compression, ..NewBatch::default() }, &[(Timestamp(1), text(&"\0".repeat(64 * MIB)))]);
         let error = refusal(&bomb, MIB);
-        assert!(
-            matches!(error, RecordsError::Compression(CompressionError::TooLarge { limit_bytes: MIB, .. })),
+        assert_matches!(
+            error,
+            RecordsError::Compression(CompressionError::TooLarge { limit_bytes: MIB, .. }),
             "{compression:?}: {error}"
         );
         // The own copy of the bomb, what comes out and its doubling, and the codec's own.
@@ -100,7 +102,7 @@ fn a_gzip_bomb_with_a_record_of_one_gibibyte_stops_at_the_limit() {
     let bomb = with_packed(Compression::Gzip, &encoder.finish().expect("packs into memory"));
     assert!(bomb.len() < 2 * MIB);
     let error = refusal(&bomb, 4 * MIB);
-    assert!(matches!(error, RecordsError::Compression(CompressionError::TooLarge { .. })), "{error}");
+    assert_matches!(error, RecordsError::Compression(CompressionError::TooLarge { .. }), "{error}");
     assert!(most_allocated(&bomb, 4 * MIB) <= bomb.len() + 10 * MIB);
 }
 
@@ -138,7 +140,7 @@ fn declared_sizes_cost_nothing() {
     for (name, compression, packed) in cases {
         let bytes = with_packed(compression, &packed);
         let error = refusal(&bytes, limits::BATCH_BYTES_MAX);
-        assert!(matches!(error, RecordsError::Compression(_)), "{name}: {error}");
+        assert_matches!(error, RecordsError::Compression(_), "{name}: {error}");
         let most = most_allocated(&bytes, limits::BATCH_BYTES_MAX);
         assert!(most < 10 * MIB, "{name}: {most} bytes");
     }

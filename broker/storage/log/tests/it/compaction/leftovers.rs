@@ -1,6 +1,8 @@
 //! A crash in the middle of a swap and one damaged file: the new segment takes the place of its sources only where that
 //! loses nothing, or less.
 
+use std::assert_matches;
+
 use levada_log::{CrashPlan, Recovery};
 
 use super::crash::{Trace, cut_after, holds, reopen};
@@ -130,7 +132,7 @@ fn a_pass_whose_output_cannot_be_read_back_fails_before_it_replaces_anything() {
     disk.garble_writes(true);
     let error = plan.run(&AtomicBool::new(false)).err().expect("is found");
     disk.garble_writes(false);
-    assert!(matches!(&error, CompactionError::Storage(error) if error.operation == "verify"), "{error}");
+    assert_matches!(&error, CompactionError::Storage(error) if error.operation == "verify", "{error}");
     assert_eq!(offsets(&log, 0).len(), 60);
     compact(&mut log, 0);
     assert_eq!(offsets(&log, 0), (55..60).collect::<Vec<_>>());

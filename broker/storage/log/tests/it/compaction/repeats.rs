@@ -1,5 +1,7 @@
 //! A repeat is known after its records are gone, and after the snapshots are.
 
+use std::assert_matches;
+
 use levada_log::derived_producer_id;
 use levada_model::{ProducerEpoch, ProducerId, Sequence};
 
@@ -44,11 +46,11 @@ fn repeats_of_emptied_batches_are_known_without_a_snapshot_and_their_epoch_conti
     for n in 2..7 {
         let at = first_offsets[usize::try_from(n).expect("small")];
         let appended = stage(&mut log, producer, 2 * n, &["a", "b"]);
-        assert!(matches!(appended, Appended::Duplicate { base_offset, timestamp }
-            if base_offset == at && timestamp == Timestamp(50)));
+        assert_matches!(appended, Appended::Duplicate { base_offset, timestamp }
+            if base_offset == at && timestamp == Timestamp(50));
     }
     let appended = stage(&mut log, key, 1234, &["a"]);
-    assert!(matches!(appended, Appended::Duplicate { base_offset, .. } if base_offset == of_key));
+    assert_matches!(appended, Appended::Duplicate { base_offset, .. } if base_offset == of_key);
     assert_eq!(stored(&stage(&mut log, producer, 14, &["c"])), Offset(17));
 }
 

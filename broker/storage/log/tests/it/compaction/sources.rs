@@ -1,6 +1,7 @@
 //! What may happen to a pass and its segments meanwhile: damage, a stop, a full disk, retention, readers in their
 //! middle.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use levada_log::{DiskStorage, SegmentScan, Stretch, segment_files};
@@ -32,7 +33,7 @@ fn a_flipped_bit_in_a_source_stops_the_pass_and_changes_nothing_until_it_is_mend
     disk.corrupt(&path, 70, 1);
     let before: Vec<Vec<u8>> = files(&disk, ".log").iter().map(|path| disk.contents(path)).collect();
     let error = run(&mut log, 10).err().expect("is found");
-    assert!(matches!(error, CompactionError::Damaged(damage) if damage.to.0 - damage.from.0 == 1), "{error}");
+    assert_matches!(error, CompactionError::Damaged(damage) if damage.to.0 - damage.from.0 == 1, "{error}");
     assert_eq!(log.reader().damage_count(), 1, "it is shown");
     let segments = before.len();
     let after: Vec<Vec<u8>> = files(&disk, ".log").iter().take(segments).map(|path| disk.contents(path)).collect();
@@ -53,7 +54,7 @@ fn a_stopped_pass_leaves_no_files() {
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
     let stop = AtomicBool::new(false);
     stop.store(true, Ordering::Relaxed);
-    assert!(matches!(plan.run(&stop), Err(CompactionError::Cancelled)));
+    assert_matches!(plan.run(&stop), Err(CompactionError::Cancelled));
     assert_eq!(files(&disk, "cleaned"), [""; 0]);
     assert_eq!(offsets(&log, 0).len(), 100);
     compact(&mut log, 10);
@@ -65,11 +66,11 @@ fn a_full_disk_and_a_failed_sync_end_the_pass_and_not_the_log() {
     let mut log = updated(&disk);
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
     disk.set_free_bytes(0);
-    assert!(matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_))));
+    assert_matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_)));
     disk.heal();
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
     disk.fail_sync(true);
-    assert!(matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_))));
+    assert_matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_)));
     disk.heal();
     assert_eq!(files(&disk, "cleaned"), [""; 0]);
     put(&mut log, "key-0", Some("more"), 10);

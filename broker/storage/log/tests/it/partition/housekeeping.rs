@@ -1,5 +1,6 @@
 //! Rolls, retention, truncation, and what they cost an idle partition.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -120,9 +121,7 @@ fn retention_by_size_removes_oldest_segments_while_all_hold_more_and_spares_the_
     assert!(reader.size_bytes() <= before / 2 && reader.size_bytes() + 1024 > before / 2);
     assert_eq!(logs(&path).len(), held - retained.segments);
     let start = reader.log_start();
-    assert!(
-        matches!(reader.read(Offset(0), 1, Offset(1)), Err(ReadError::BelowStart { log_start, .. }) if log_start == start)
-    );
+    assert_matches!(reader.read(Offset(0), 1, Offset(1)), Err(ReadError::BelowStart { log_start, .. }) if log_start == start);
     assert_eq!(read_all(&log, start.0, 4096)[0].header().base_offset, start);
     log.set_options(LogOptions { segment_bytes: 1024, retention_bytes: Some(0), ..options() });
     maintain(&mut log, 60);
@@ -161,7 +160,7 @@ fn truncation_from_the_front_applies_at_once_within_a_segment_and_after_a_restar
     let reader = log.reader();
     assert_eq!(log.truncate_front(Offset(4)).expect("truncates"), Offset(4));
     assert_eq!(log.truncate_front(Offset(2)).expect("a start never goes back"), Offset(4));
-    assert!(matches!(reader.read(Offset(3), 1, Offset(9)), Err(ReadError::BelowStart { .. })));
+    assert_matches!(reader.read(Offset(3), 1, Offset(9)), Err(ReadError::BelowStart { .. }));
     let chunk = reader.read(Offset(4), 1, Offset(9)).expect("reads");
     assert_eq!(chunk.batches[0].header().base_offset, Offset(3), "the batch that holds it");
     assert_eq!(reader.offset_for_time(Timestamp(0), Offset(30)).expect("reads"), Some((Offset(4), Timestamp(1))));

@@ -1,5 +1,7 @@
 //! What a partition remembers of producers, through the whole log: retries, fencing, keys, conditional appends.
 
+use std::assert_matches;
+
 use levada_log::{
     Append, AppendError, Appended, EvictionCause, LASTING_KEY, LogOptions, PartitionLog, ProducerMemory, SequenceCheck,
     derived_producer_id,
@@ -28,10 +30,10 @@ fn a_batch_that_is_staged_and_not_yet_written_is_already_a_duplicate() {
     let (mut log, _) = open(&dir.path().join("p"), options());
     assert_eq!(repeat_of(&stage(&mut log, batch_of(7, 0, 0, &["x"]), 1)), None);
     assert_eq!(repeat_of(&stage(&mut log, batch_of(7, 0, 0, &["x"]), 2)), Some(Offset(0)));
-    assert!(matches!(
+    assert_matches!(
         refused(&mut log, 0, 2, 3),
         AppendError::OutOfOrderSequence { expected: Sequence(1), got: Sequence(2), producer_id: ProducerId(7) }
-    ));
+    );
     log.write(Timestamp(3)).expect("writes");
     assert_eq!(log.marks().log_end, Offset(1), "nothing refused is stored");
 }
@@ -42,9 +44,9 @@ fn a_higher_epoch_begins_at_zero_and_fences_the_lower() {
     let (mut log, _) = open(&dir.path().join("p"), options());
     append(&mut log, batch_of(7, 0, 0, &["x"]), 1);
     let wrong = refused(&mut log, 1, 1, 1);
-    assert!(matches!(wrong, AppendError::OutOfOrderSequence { expected: Sequence(0), .. }), "{wrong}");
+    assert_matches!(wrong, AppendError::OutOfOrderSequence { expected: Sequence(0), .. }, "{wrong}");
     append(&mut log, batch_of(7, 1, 0, &["x"]), 1);
-    assert!(matches!(refused(&mut log, 0, 1, 1), AppendError::ProducerFenced { .. }));
+    assert_matches!(refused(&mut log, 0, 1, 1), AppendError::ProducerFenced { .. });
 }
 
 /// Idle beyond its expiry, or its records removed, a producer continues, and a resend is recognised.
@@ -63,7 +65,7 @@ fn a_producer_outlives_its_records_and_ends_by_its_own_clock_alone() {
     // After a restart without any record left: still the same result.
     let (mut log, _) = open(&path, expiring_options());
     assert_eq!(repeat_of(&stage(&mut log, batch_of(7, 0, 6, &["x"]), 50_000)), Some(Offset(6)));
-    assert!(matches!(refused(&mut log, 0, 9, 50_000), AppendError::OutOfOrderSequence { .. }));
+    assert_matches!(refused(&mut log, 0, 9, 50_000), AppendError::OutOfOrderSequence { .. });
     append(&mut log, batch_of(7, 0, 7, &["x"]), 50_000);
     // Idle beyond the expiry, any sequence is taken, and its resend recognised.
     assert_eq!(repeat_of(&stage(&mut log, batch_of(7, 0, 14, &["x"]), 110_001)), None);
@@ -91,7 +93,7 @@ fn an_idempotency_key_is_remembered_by_the_append_itself() {
     log.write(Timestamp(10)).expect("writes");
     log.sync().expect("syncs");
     assert_eq!(repeat_of(&keyed(&mut log, 4711, 20).expect("a repeat")), Some(Offset(1)));
-    assert!(matches!(keyed(&mut log, 4712, 20), Err(AppendError::KeyReused)));
+    assert_matches!(keyed(&mut log, 4712, 20), Err(AppendError::KeyReused));
     drop(log);
     let (mut log, _) = open(&path, options());
     assert_eq!(repeat_of(&keyed(&mut log, 4711, 20).expect("a repeat")), Some(Offset(1)));
@@ -110,10 +112,10 @@ fn a_conditional_append_is_refused_with_the_right_offset_and_its_retry_is_a_repe
         let append = Append { batch, check: SequenceCheck::Producer, expected_offset: Some(Offset(expected)) };
         log.stage(append, LeaderEpoch(0), Timestamp(0))
     };
-    assert!(matches!(at(1, 0), Err(AppendError::OffsetMismatch { next_offset: Offset(0) })));
+    assert_matches!(at(1, 0), Err(AppendError::OffsetMismatch { next_offset: Offset(0) }));
     assert_eq!(repeat_of(&at(0, 0).expect("is accepted")), None);
     assert_eq!(repeat_of(&at(0, 0).expect("the same again")), Some(Offset(0)));
-    assert!(matches!(at(0, 2), Err(AppendError::OffsetMismatch { next_offset: Offset(2) })));
+    assert_matches!(at(0, 2), Err(AppendError::OffsetMismatch { next_offset: Offset(2) }));
     assert_eq!(repeat_of(&at(2, 2).expect("is accepted")), None);
 }
 

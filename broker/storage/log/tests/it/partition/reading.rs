@@ -1,5 +1,6 @@
 //! What was written is read back, across segments, restarts and chunks.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use levada_log::{Appended, Batch, DiskStorage, PartitionLog, ReadError};
@@ -26,7 +27,7 @@ fn appended_batches_are_read_back_byte_for_byte_also_after_a_restart() {
     assert_eq!(recovery.damage, []);
     assert_eq!(log.marks().log_end, Offset(400));
     assert_eq!(read_all(&log, 0, 700), written);
-    assert!(matches!(log.reader().read(Offset(401), 1, Offset(500)), Err(ReadError::BeyondEnd { .. })));
+    assert_matches!(log.reader().read(Offset(401), 1, Offset(500)), Err(ReadError::BeyondEnd { .. }));
 }
 
 fn small_segments() -> levada_log::LogOptions {
@@ -58,7 +59,7 @@ fn a_clean_close_spares_the_scan_and_loses_nothing() {
     let (mut log, recovery) = open(&path, with_zeros_ahead());
     assert!(!recovery.clean);
     assert_eq!(log.marks().log_end, Offset(21));
-    assert!(matches!(stage(&mut log, batch_of(7, 0, 20, &["y"]), 10), Appended::Duplicate { .. }));
+    assert_matches!(stage(&mut log, batch_of(7, 0, 20, &["y"]), 10), Appended::Duplicate { .. });
 }
 
 #[test]

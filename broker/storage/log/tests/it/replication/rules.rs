@@ -1,5 +1,6 @@
 //! What a log accepts from its leader, and what it reports.
 
+use std::assert_matches;
 use std::sync::atomic::AtomicBool;
 
 use bytes::BytesMut;
@@ -59,12 +60,12 @@ fn a_batch_of_an_older_leader_epoch_is_rejected_and_changes_nothing() {
     store(&mut log, plain("a", Some("2")), 5);
     for mut log in [log, open(&disk.restart())] {
         let stale = log.stage(plain("b", None), LeaderEpoch(4), Timestamp(0)).expect_err("is stale");
-        assert!(matches!(stale, AppendError::StaleEpoch { got: LeaderEpoch(4), current: LeaderEpoch(5) }), "{stale}");
+        assert_matches!(stale, AppendError::StaleEpoch { got: LeaderEpoch(4), current: LeaderEpoch(5) }, "{stale}");
         // It lies before the end, too.
         log.append_stored(old.clone(), Timestamp(0)).expect_err("is stored already");
         let late = plain("b", None).batch.stamp(Offset(2), LeaderEpoch(4));
         let stale = log.append_stored(late, Timestamp(0)).expect_err("is stale");
-        assert!(matches!(stale, AppendError::StaleEpoch { .. }), "{stale}");
+        assert_matches!(stale, AppendError::StaleEpoch { .. }, "{stale}");
         assert_eq!(store(&mut log, plain("b", None), 5).header().base_offset, Offset(2));
     }
 }
@@ -74,7 +75,7 @@ fn a_stored_batch_must_continue_the_log_and_have_the_right_checksum() {
     let mut log = open(&disk());
     let ahead = plain("a", None).batch.stamp(Offset(1), LeaderEpoch(0));
     let mismatch = log.append_stored(ahead.clone(), Timestamp(0)).expect_err("there is a hole");
-    assert!(matches!(mismatch, AppendError::OffsetMismatch { next_offset: Offset(0) }), "{mismatch}");
+    assert_matches!(mismatch, AppendError::OffsetMismatch { next_offset: Offset(0) }, "{mismatch}");
     let mut damaged = BytesMut::from(&ahead.bytes()[..]);
     *damaged.last_mut().expect("has bytes") ^= 1;
     Batch::parse(&mut damaged.freeze()).expect_err("no damaged batch can be passed on");
@@ -88,9 +89,9 @@ fn a_stored_batch_is_never_rejected_because_of_its_producer_and_updates_what_is_
     log.append_stored(idempotent_append(4, 7).batch.stamp(Offset(1), LeaderEpoch(0)), Timestamp(0))
         .expect("the leader took it");
     let next = log.stage(idempotent_append(4, 8), LeaderEpoch(0), Timestamp(0)).expect("continues");
-    assert!(matches!(next, Appended::Stored(_)));
+    assert_matches!(next, Appended::Stored(_));
     let repeat = log.stage(idempotent_append(4, 7), LeaderEpoch(0), Timestamp(0)).expect("is a repeat");
-    assert!(matches!(repeat, Appended::Duplicate { base_offset: Offset(1), .. }), "{repeat:?}");
+    assert_matches!(repeat, Appended::Duplicate { base_offset: Offset(1), .. });
 }
 
 fn idempotent_append(epoch: i16, sequence: i32) -> Append {

@@ -1,5 +1,6 @@
 //! Appends reach the leader from every node, in order and once, also while leaders change.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -230,7 +231,7 @@ fn without_a_leader_the_queue_is_bounded_and_nothing_is_stored_late() {
             accepted.push(engine.begin_produce(&me(), &name("t"), request(vec![to(0, "a")])).await.expect("accepted"));
         }
         let error = produce(&engine, "t", vec![to(0, "b")]).await.records.remove(0).expect_err("the queue is full");
-        assert!(matches!(*error, StoreError::Partition(PartitionError::Overloaded(_))), "{error}");
+        assert_matches!(*error, StoreError::Partition(PartitionError::Overloaded(_)), "{error}");
         for accepted in accepted {
             assert_eq!(failure(&accepted.produced().await), (ClusterCause::NoLeader, false));
         }
@@ -257,7 +258,7 @@ fn a_rejection_is_final_only_if_the_leader_is_confirmed() {
         let engine = cluster.node(leader);
         let ahead = ProduceRequest { expected_offset: Some(Offset(1)), ..request(vec![to(0, "b")]) };
         let error = send(&engine, ahead.clone()).await.records.remove(0).expect_err("the log is empty");
-        assert!(matches!(*error, StoreError::Partition(PartitionError::Rejected(_))), "{error}");
+        assert_matches!(*error, StoreError::Partition(PartitionError::Rejected(_)), "{error}");
         // It has just heard from its followers, but another leader could have stored offset 0 since.
         cluster.isolate(leader);
         assert_eq!(failure(&send(&engine, ahead).await), (ClusterCause::LeaderSettling, false));

@@ -1,5 +1,6 @@
 //! Reads at every node see all that was acknowledged, and waiting readers follow their partitions.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -72,7 +73,7 @@ fn every_kind_of_start_sees_a_record_as_soon_as_it_is_acknowledged() {
             assert_eq!((fetched.from.0, fetched.next_offset.0), (expected, offset + 1), "{from:?} at node {node}");
         }
         let beyond = fetch(&cluster.node(follower), "t", 0, StartPosition::Offset(Offset(15))).await;
-        assert!(matches!(beyond, Err(FetchError::BeyondEnd { high_watermark: Offset(14), .. })), "{beyond:?}");
+        assert_matches!(beyond, Err(FetchError::BeyondEnd { high_watermark: Offset(14), .. }));
     });
 }
 
@@ -146,7 +147,7 @@ fn a_partition_without_a_leader_is_never_called_empty_and_delays_no_other() {
         let mut stream = [reader(&engine, EARLIEST).await.patient()];
         cluster.kill(dead);
         let refused = request.next(1, 1, Duration::ZERO).await;
-        assert!(matches!(refused, Err(FetchError::Cluster(_))), "{refused:?}");
+        assert_matches!(refused, Err(FetchError::Cluster(_)));
         assert_eq!(next(&mut stream[0], Duration::ZERO).await, [""; 0]);
         assert_notified(&mut stream, &cluster.node(alive), async {}).await;
         let (read, ()) = tokio::join!(next(&mut stream[0], LONG), cluster.restart(dead));

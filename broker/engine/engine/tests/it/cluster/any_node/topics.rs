@@ -1,5 +1,6 @@
 //! The calls on topics at any node.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -105,7 +106,7 @@ fn a_request_for_a_producer_id_says_that_the_quorum_is_missing() {
         let cluster = Cluster::start(3).await;
         cluster.isolate(3);
         let rejected = cluster.node(3).init_producer(&me()).await;
-        assert!(matches!(&rejected, Err(ProduceError::Cluster(error)) if !error.possible), "{rejected:?}");
+        assert_matches!(&rejected, Err(ProduceError::Cluster(error)) if !error.possible);
     });
 }
 
@@ -157,7 +158,7 @@ fn truncated_records_do_not_return_with_the_next_leader() {
         produce(&cluster.node(leader), "t", vec![to(0, "a"); 3]).await;
         let engine = cluster.node(outsider);
         let beyond = engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(4))]).await;
-        assert!(matches!(beyond, Err(TopicError::BeyondEnd { high_watermark: Offset(3), .. })), "{beyond:?}");
+        assert_matches!(beyond, Err(TopicError::BeyondEnd { high_watermark: Offset(3), .. }));
         pass(Duration::from_millis(100)).await;
         engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(2))]).await.expect("truncated");
         cluster.kill(leader);
@@ -182,7 +183,7 @@ fn a_node_without_a_replica_checks_the_keys_and_compacts_all_replicas() {
         let config = [("cleanup.policy".to_owned(), Some(json!("compact")))].into();
         let compact = AlterTopic { config, ..AlterTopic::default() };
         let refused = engine.alter_topic(&who, &topic, compact.clone()).await;
-        assert!(matches!(refused, Err(TopicError::Keyless { offset: Offset(0), .. })), "{refused:?}");
+        assert_matches!(refused, Err(TopicError::Keyless { offset: Offset(0), .. }));
         engine.truncate_topic(&who, &topic, vec![(p(0), Offset(1))]).await.expect("truncated");
         engine.alter_topic(&who, &topic, compact).await.expect("altered");
         let compacted = engine.compact_topic(&who, &topic, LONG, false).await.expect("compacted");

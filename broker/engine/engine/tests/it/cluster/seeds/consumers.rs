@@ -2,6 +2,7 @@
 //!
 //! Each record is stored once. The group skips none, and gets none again after its commit was acknowledged.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,7 +108,7 @@ impl Consumers {
         let mut dice = Dice::new(random_seed());
         loop {
             let ended = self.run_member(&mut dice).await;
-            assert!(matches!(ended, Ok(()) | Err(Refusal::Fenced)), "a member of the group: {ended:?}");
+            assert_matches!(ended, Ok(()) | Err(Refusal::Fenced), "a member of the group: {ended:?}");
         }
     }
 

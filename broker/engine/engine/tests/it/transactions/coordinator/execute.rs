@@ -1,5 +1,7 @@
 //! Transactions of one request.
 
+use std::assert_matches;
+
 use levada_engine::{
     Acks, AlterTopic, BatchesRequest, EngineOptions, ExecuteRecord, ExecuteRequest, Executed, ProduceRecord,
     RecordFault,
@@ -82,13 +84,10 @@ async fn an_invalid_request_is_rejected_before_anything_is_stored() {
     let engine = bench.open();
     create(&engine, "t", 1, &[]).await;
     create(&engine, "compacted", 1, &[("cleanup.policy", json!("compact"))]).await;
-    assert!(matches!(try_execute(&engine, ExecuteRequest::default()).await, Err(TransactionError::Empty)));
+    assert_matches!(try_execute(&engine, ExecuteRequest::default()).await, Err(TransactionError::Empty));
     let refused = try_execute(&engine, between_valid_records(to_topic("none", to(0, "x")))).await;
-    assert!(
-        matches!(&refused, Err(TransactionError::Produce { topic, index: 1, error }) if topic.as_str() == "none"
-            && matches!(**error, ProduceError::NotFound(_))),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Err(TransactionError::Produce { topic, index: 1, error }) if topic.as_str() == "none"
+            && matches!(**error, ProduceError::NotFound(_)));
     let fault = async |request| match try_execute(&engine, request).await {
         Err(TransactionError::Produce { error, .. }) => match *error {
             ProduceError::Records(faults) => faults,
@@ -100,25 +99,20 @@ async fn an_invalid_request_is_rejected_before_anything_is_stored() {
     assert_eq!(fault(between_valid_records(to_topic("compacted", record("", "x")))).await, [(1, RecordFault::NoKey)]);
     assert_eq!(fault(between_valid_records(to_topic("t", to(7, "x")))).await, [(1, RecordFault::NoPartition(p(7)))]);
     let large = to_topic("t", to(0, &"x".repeat(2 << 20)));
-    assert!(matches!(fault(between_valid_records(large)).await[..], [(1, RecordFault::TooLarge { .. })]));
+    assert_matches!(fault(between_valid_records(large)).await[..], [(1, RecordFault::TooLarge { .. })]);
     let refused = try_execute(&engine, between_valid_records(to_topic("__transaction_state", to(0, "x")))).await;
-    assert!(
-        matches!(&refused, Err(TransactionError::Produce { error, .. }) if matches!(**error, ProduceError::Internal(_))),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Err(TransactionError::Produce { error, .. }) if matches!(**error, ProduceError::Internal(_)));
     let offsets = Some(offsets_of("g", "none", 0));
     let refused =
         try_execute(&engine, ExecuteRequest { group_offsets: offsets, ..executing(vec![valid_record()]) }).await;
-    assert!(matches!(refused, Err(TransactionError::Group(_))), "{refused:?}");
+    assert_matches!(refused, Err(TransactionError::Group(_)));
     let long = (0..limits::EXECUTE_ANSWER_BYTES_MAX / 12).map(|_| valid_record()).collect();
     let refused = try_execute(&engine, keyed("k", 1, long)).await;
-    assert!(matches!(refused, Err(TransactionError::AnswerTooLarge { limit: limits::EXECUTE_ANSWER_BYTES_MAX })));
+    assert_matches!(refused, Err(TransactionError::AnswerTooLarge { limit: limits::EXECUTE_ANSWER_BYTES_MAX }));
     let many =
         vec![to_topic("t", ProduceRecord { record: Record::default(), ..to(0, "") }); limits::REQUEST_RECORDS_MAX + 1];
     let refused = try_execute(&engine, executing(many)).await;
-    assert!(
-        matches!(&refused, Err(TransactionError::Produce { error, .. }) if matches!(**error, ProduceError::TooManyRecords))
-    );
+    assert_matches!(&refused, Err(TransactionError::Produce { error, .. }) if matches!(**error, ProduceError::TooManyRecords));
     assert!(read(&engine, "t").await.is_empty());
     assert_eq!(engine.stats().transactions_begun, 0);
 }
@@ -141,7 +135,7 @@ async fn a_key_executes_once_and_has_the_same_response_also_after_a_restart() {
     let again = execute(&engine, keyed("k", 1, six_records())).await;
     assert_eq!((&again.records, again.duplicate), (&first.records, true));
     let reused = try_execute(&engine, keyed("k", 2, six_records())).await;
-    assert!(matches!(reused, Err(TransactionError::KeyReused)), "{reused:?}");
+    assert_matches!(reused, Err(TransactionError::KeyReused));
     assert!(!execute(&engine, keyed("l", 2, six_records())).await.duplicate, "another key");
     drop(engine);
     let engine = bench.open();
@@ -175,7 +169,7 @@ async fn repeated_and_rejected_requests_create_no_topic() {
     let again = execute(&engine, keyed("k", 1, one_record_to("new"))).await;
     assert_eq!((again.records, again.duplicate), (first.records, true));
     let reused = try_execute(&engine, keyed("k", 2, one_record_to("other"))).await;
-    assert!(matches!(reused, Err(TransactionError::KeyReused)), "{reused:?}");
+    assert_matches!(reused, Err(TransactionError::KeyReused));
     for topic in ["new", "other"] {
         assert!(engine.describe_topic(&me(), &name(topic)).is_err(), "{topic}");
     }
@@ -299,7 +293,7 @@ async fn clients_cannot_use_the_transaction_ids_of_the_broker() {
     assert!(view.transactional_id.is_internal());
     let producer = Producer { id: view.transaction.producer_id, epoch: view.transaction.producer_epoch };
     let refused = try_begin(&engine, producer).await;
-    assert!(matches!(refused, Err(TransactionError::UnknownProducer(..))), "{refused:?}");
+    assert_matches!(refused, Err(TransactionError::UnknownProducer(..)));
     // A client that knows the id can neither end the transaction nor add to it.
     for refused in [
         end(&engine, view.transaction, COMMIT).await.map(drop),
@@ -307,7 +301,7 @@ async fn clients_cannot_use_the_transaction_ids_of_the_broker() {
         try_send(&engine, view.transaction, "t", &["foreign"]).await,
         batch_in(&engine, view.transaction).await,
     ] {
-        assert!(matches!(refused, Err(TransactionError::NotFound)), "{refused:?}");
+        assert_matches!(refused, Err(TransactionError::NotFound));
     }
     // An operator may end it, and its client gets an error.
     let aborting = tokio::spawn({
@@ -318,7 +312,7 @@ async fn clients_cannot_use_the_transaction_ids_of_the_broker() {
     gate.open();
     aborting.await.expect("no panic").expect("aborted");
     let ended = running.await.expect("no panic");
-    assert!(matches!(ended, Err(TransactionError::Ended { outcome: ABORT })), "{ended:?}");
+    assert_matches!(ended, Err(TransactionError::Ended { outcome: ABORT }));
     assert!(read(&engine, "t").await.is_empty());
 }
 

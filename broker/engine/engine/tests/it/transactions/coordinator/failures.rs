@@ -1,5 +1,7 @@
 //! Failing disks, full queues and dropped requests: acknowledged results remain, and no request hangs.
 
+use std::assert_matches;
+
 use levada_engine::{FenceError, OffsetCommit, StartPosition};
 use levada_harness::{Gate, LONG, create, poll_times, produce, until};
 use levada_log::CrashPlan;
@@ -41,10 +43,7 @@ async fn a_failed_disk_fails_all_waiting_requests_and_rejects_new_ones() {
             assert!(may_stand, "{refused:?}");
         }
         for refused in [try_start(&engine, "a").await.map(drop), end(&engine, transaction, ABORT).await.map(drop)] {
-            assert!(
-                matches!(refused, Err(TransactionError::Fenced(FenceError { possible: false, .. }))),
-                "{refused:?}"
-            );
+            assert_matches!(refused, Err(TransactionError::Fenced(FenceError { possible: false, .. })));
         }
         drop(engine);
         let engine = bench.with(disk.restart()).open();
@@ -147,14 +146,14 @@ async fn a_full_queue_rejects_requests_and_changes_nothing() {
     }
     for _ in 0..100 {
         let refused = starts.join_next().await.expect("many").expect("no panic");
-        assert!(matches!(refused, Err(TransactionError::Overloaded)), "{refused:?}");
+        assert_matches!(refused, Err(TransactionError::Overloaded));
     }
     gate.open();
     let mut last = first;
     while let Some(done) = starts.join_next().await {
         match done.expect("no panic") {
             Ok(producer) => last = last.max(producer),
-            Err(error) => assert!(matches!(error, TransactionError::Overloaded), "{error:?}"),
+            Err(error) => assert_matches!(error, TransactionError::Overloaded),
         }
     }
     let now = start(&engine, "a").await;
@@ -197,7 +196,7 @@ async fn waiting_requests_return_when_the_engine_closes_and_the_outcome_remains(
         async move { engine.close().await }
     });
     let starting = timeout(LONG, starting).await.expect("it ends by itself").expect("no panic");
-    assert!(matches!(starting, Err(TransactionError::Closing)), "nothing came of it: {starting:?}");
+    assert_matches!(starting, Err(TransactionError::Closing), "nothing came of it: {starting:?}");
     while let Some(ended) = timeout(LONG, ending.join_next()).await.expect("they end by themselves") {
         let ended = ended.expect("no panic");
         assert!(is_interrupted_by_close(&ended), "{ended:?}");
@@ -211,7 +210,7 @@ async fn waiting_requests_return_when_the_engine_closes_and_the_outcome_remains(
         end(&engine, transaction, COMMIT).await.map(drop),
         engine.transactions(&me(), None, 10).await.map(drop),
     ] {
-        assert!(matches!(refused, Err(TransactionError::Closing)), "{refused:?}");
+        assert_matches!(refused, Err(TransactionError::Closing));
     }
     drop(engine);
     let engine = bench.with(gate).open();
@@ -250,13 +249,10 @@ async fn a_request_that_waits_for_a_marker_returns_when_the_coordinators_log_fai
     }
     disk.fail_sync(true);
     let failed = try_send(&engine, neighbour, "u", &["y"]).await;
-    assert!(matches!(failed, Err(TransactionError::Fenced(_))), "{failed:?}");
+    assert_matches!(failed, Err(TransactionError::Fenced(_)));
     // The marker is still being written, so only the loss of the coordinator can end the wait.
     let ended = timeout(LONG, ending).await.expect("it is reported").expect("no panic");
-    assert!(
-        matches!(&ended, Err(TransactionError::Unanswered(why)) if matches!(**why, TransactionError::Fenced(_))),
-        "{ended:?}"
-    );
+    assert_matches!(&ended, Err(TransactionError::Unanswered(why)) if matches!(**why, TransactionError::Fenced(_)));
     gate.open();
 }
 
@@ -403,10 +399,10 @@ async fn a_marker_that_a_partition_rejected_is_written_later() {
     }
     // A rejected append means that the queue is full.
     let refused = produces.join_next().await.expect("many").expect("no panic").expect("taken");
-    assert!(matches!(
+    assert_matches!(
         refused.records[0].as_ref().expect_err("full").as_ref(),
         StoreError::Partition(levada_engine::PartitionError::Overloaded(_))
-    ));
+    );
     let ending = tokio::spawn({
         let engine = engine.clone();
         async move { end(&engine, transaction, COMMIT).await }

@@ -1,5 +1,7 @@
 //! Tests the life cycle of a producer, from its start to the end of its transactions.
 
+use std::assert_matches;
+
 use levada_harness::{create, until};
 use levada_model::{ProducerEpoch, ProducerId};
 
@@ -52,11 +54,11 @@ async fn a_repeated_end_has_the_same_result_and_the_opposite_is_rejected() {
             let next = end(&engine, transaction, outcome).await.expect("it ends");
             assert_eq!(end(&engine, transaction, outcome).await.expect("the same"), next);
             let refused = end(&engine, transaction, other).await;
-            assert!(matches!(refused, Err(TransactionError::Ended { outcome: ended }) if ended == outcome));
+            assert_matches!(refused, Err(TransactionError::Ended { outcome: ended }) if ended == outcome);
             let late = try_send(&engine, transaction, "t", &["late"]).await;
-            assert!(matches!(late, Err(TransactionError::Ended { outcome: ended }) if ended == outcome), "{late:?}");
+            assert_matches!(late, Err(TransactionError::Ended { outcome: ended }) if ended == outcome);
             let late = engine.add_transaction_offsets(&me(), transaction, offsets_of("g", "t", 0)).await;
-            assert!(matches!(late, Err(TransactionError::Ended { .. })), "{late:?}");
+            assert_matches!(late, Err(TransactionError::Ended { .. }));
             // Also while the next one is open, which it does not touch.
             let open = begin(&engine, next).await;
             send(&engine, open, "t", &["next"]).await;
@@ -65,7 +67,7 @@ async fn a_repeated_end_has_the_same_result_and_the_opposite_is_rejected() {
         }
     }
     let fenced = try_begin(&engine, producer).await;
-    assert!(matches!(fenced, Err(TransactionError::ProducerFenced)), "{fenced:?}");
+    assert_matches!(fenced, Err(TransactionError::ProducerFenced));
 }
 
 #[tokio::test]
@@ -80,11 +82,11 @@ async fn a_new_producer_fences_older_ones_and_aborts_their_open_transaction() {
     assert!(new > old);
     for outcome in [COMMIT, ABORT] {
         let refused = end(&engine, left, outcome).await;
-        assert!(matches!(refused, Err(TransactionError::ProducerFenced)), "{refused:?}");
+        assert_matches!(refused, Err(TransactionError::ProducerFenced));
     }
     let refused = try_send(&engine, left, "t", &["late"]).await;
-    assert!(matches!(refused, Err(TransactionError::ProducerFenced)), "{refused:?}");
-    assert!(matches!(try_begin(&engine, old).await, Err(TransactionError::ProducerFenced)));
+    assert_matches!(refused, Err(TransactionError::ProducerFenced));
+    assert_matches!(try_begin(&engine, old).await, Err(TransactionError::ProducerFenced));
     let transaction = begin(&engine, new).await;
     send(&engine, transaction, "t", &["new"]).await;
     commit(&engine, transaction).await;
@@ -104,9 +106,9 @@ async fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_may_conti
     pass(&bench, &engine, 1).await;
     until("it is aborted", async || open_ids(&engine).await.is_empty()).await;
     let refused = end(&engine, transaction, COMMIT).await;
-    assert!(matches!(refused, Err(TransactionError::Ended { outcome: ABORT })), "{refused:?}");
+    assert_matches!(refused, Err(TransactionError::Ended { outcome: ABORT }));
     let refused = try_send(&engine, transaction, "t", &["late"]).await;
-    assert!(matches!(refused, Err(TransactionError::Ended { outcome: ABORT })), "{refused:?}");
+    assert_matches!(refused, Err(TransactionError::Ended { outcome: ABORT }));
     let next = abort(&engine, transaction).await;
     let transaction = begin(&engine, next).await;
     send(&engine, transaction, "t", &["quick"]).await;
@@ -121,24 +123,24 @@ async fn invalid_requests_are_rejected_and_create_no_topic() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     let reserved = engine.init_transactional_producer(&me(), &id("__mine"), 1_000).await;
-    assert!(matches!(reserved, Err(TransactionError::ReservedId)), "{reserved:?}");
+    assert_matches!(reserved, Err(TransactionError::ReservedId));
     for timeout_ms in [99, 15 * 60 * 1_000 + 1] {
         let refused = engine.init_transactional_producer(&me(), &id("a"), timeout_ms).await;
-        assert!(matches!(refused, Err(TransactionError::InvalidTimeout { min: 100, max: 900_000 })), "{refused:?}");
+        assert_matches!(refused, Err(TransactionError::InvalidTimeout { min: 100, max: 900_000 }));
     }
     let unknown = Producer { id: ProducerId(7), epoch: ProducerEpoch(0) };
-    assert!(matches!(try_begin(&engine, unknown).await, Err(TransactionError::UnknownProducer(..))));
+    assert_matches!(try_begin(&engine, unknown).await, Err(TransactionError::UnknownProducer(..)));
     let nothing = TransactionHandle { coordinator: p(3), producer_id: unknown.id, producer_epoch: unknown.epoch };
-    assert!(matches!(end(&engine, nothing, COMMIT).await, Err(TransactionError::NotFound)));
+    assert_matches!(end(&engine, nothing, COMMIT).await, Err(TransactionError::NotFound));
     assert!(open_ids(&engine).await.is_empty());
     assert!(engine.describe_topic(&me(), &name("__transaction_state")).is_err());
 
     let producer = start(&engine, "a").await;
     let topic = engine.describe_topic(&me(), &name("__transaction_state")).expect("created");
     assert_eq!(topic.partitions.len(), 50);
-    assert!(matches!(try_begin(&engine, unknown).await, Err(TransactionError::UnknownProducer(..))));
+    assert_matches!(try_begin(&engine, unknown).await, Err(TransactionError::UnknownProducer(..)));
     let later = Producer { epoch: ProducerEpoch(producer.epoch.0 + 1), ..producer };
-    assert!(matches!(try_begin(&engine, later).await, Err(TransactionError::UnknownProducer(..))));
+    assert_matches!(try_begin(&engine, later).await, Err(TransactionError::UnknownProducer(..)));
     let transaction = begin(&engine, producer).await;
     for wrong in [
         TransactionHandle { coordinator: p(transaction.coordinator.0 + 1), ..transaction },
@@ -147,7 +149,7 @@ async fn invalid_requests_are_rejected_and_create_no_topic() {
     ] {
         for outcome in [COMMIT, ABORT] {
             let refused = end(&engine, wrong, outcome).await;
-            assert!(matches!(refused, Err(TransactionError::NotFound)), "{refused:?}");
+            assert_matches!(refused, Err(TransactionError::NotFound));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! How operators list and abort transactions.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use levada_engine::TransactionState;
@@ -52,7 +53,7 @@ async fn an_operator_lists_open_transactions_and_may_abort_them() {
     assert_eq!(open_ids(&engine).await, ["p1", "p3", "p4", "p5", "p6"]);
     // Its producer is not fenced, and may continue.
     let refused = end(&engine, open["p2"], COMMIT).await;
-    assert!(matches!(refused, Err(TransactionError::Ended { outcome: ABORT })), "{refused:?}");
+    assert_matches!(refused, Err(TransactionError::Ended { outcome: ABORT }));
     let next = abort(&engine, open["p2"]).await;
     commit(&engine, begin(&engine, next).await).await;
     for of in ["p1", "p3", "p4", "p5", "p6"] {
@@ -60,7 +61,7 @@ async fn an_operator_lists_open_transactions_and_may_abort_them() {
     }
     assert_eq!(read(&engine, "t").await, ["p1", "p3", "p4", "p5", "p6"]);
     let refused = end(&engine, open["p1"], ABORT).await;
-    assert!(matches!(refused, Err(TransactionError::Ended { outcome: COMMIT })), "{refused:?}");
+    assert_matches!(refused, Err(TransactionError::Ended { outcome: COMMIT }));
 }
 
 #[tokio::test]
@@ -106,5 +107,5 @@ async fn a_group_gets_its_last_stable_offset_soon_after_a_producer_died_with_its
     commit(&engine, transaction).await;
     assert_eq!(committed(&engine, "g").await, Some(6));
     let late = engine.add_transaction_offsets(&me(), dies, offsets_of("g", "t", 9)).await;
-    assert!(matches!(late, Err(TransactionError::Ended { outcome: ABORT })), "{late:?}");
+    assert_matches!(late, Err(TransactionError::Ended { outcome: ABORT }));
 }

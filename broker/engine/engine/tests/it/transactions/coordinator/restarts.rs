@@ -1,5 +1,7 @@
 //! Transactions continue in any state after a stop, a kill or a power cut.
 
+use std::assert_matches;
+
 use levada_engine::{StartPosition, TransactionState};
 use levada_harness::{Gate, create, fetch, until};
 use levada_log::CrashPlan;
@@ -129,7 +131,7 @@ async fn a_coordinator_that_dies_between_prepare_and_markers_finishes_by_itself_
             ABORT => COMMIT,
         };
         let refused = end(&engine, transaction, other).await;
-        assert!(matches!(refused, Err(TransactionError::Ended { outcome: ended }) if ended == outcome), "{refused:?}");
+        assert_matches!(refused, Err(TransactionError::Ended { outcome: ended }) if ended == outcome);
         let dead = disk.crash(&CrashPlan::all_lost());
         gate.open();
         ending.await.expect("no panic").expect("it ends here too");

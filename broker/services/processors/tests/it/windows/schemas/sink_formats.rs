@@ -1,5 +1,7 @@
 //! `sink.format`, the warning of a definition without it, and dry runs that show what is stored.
 
+use std::assert_matches;
+
 use levada_harness::Cluster;
 use levada_model::{Feature, WarningCode};
 use levada_processors::ProcessorDryRun;
@@ -169,7 +171,7 @@ fn the_format_waits_for_the_upgrade_of_all_nodes() {
             create(&engine, topic, 1, &[]).await;
         }
         let result = engine.processors.put_processor(&me(), &called(P), parsed(&setting_five(Some("json")))).await;
-        assert!(matches!(&result, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/format"), "{result:?}");
+        assert_matches!(&result, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/format");
         put(&engine, parsed(&setting_five(None))).await;
     });
 }

@@ -1,5 +1,7 @@
 //! The options `sorted`, `shared_time` and `state_bytes_max` of a stateful module.
 
+use std::assert_matches;
+
 use levada_harness::{Cluster, eventually};
 use levada_history::Dice;
 use levada_model::{Feature, OlderNode};
@@ -297,7 +299,7 @@ fn each_option_waits_for_the_upgrade_of_all_nodes() {
         let cluster = cluster.await;
         for spec in [running(sorted(0, scripted())), running(shared(scripted())), large()] {
             let refused = cluster.node(2).processors.put_processor(&me(), &called(P), spec).await;
-            assert!(matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node, .. })) if node == cluster.id(1)));
+            assert_matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node, .. })) if node == cluster.id(1));
         }
     });
 }

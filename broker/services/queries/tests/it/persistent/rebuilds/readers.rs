@@ -1,6 +1,8 @@
 //! What a rebuild does to each kind of reader. Not here: Iceberg tables, and the processors of a project (tests of
 //! `levada apply`).
 
+use std::assert_matches;
+
 use levada_engine::{AlterTopic, Isolation, KafkaFetch, KafkaFetchPartition, KafkaReadError, PartitionAddress};
 use levada_harness::queues::Worker;
 use levada_processors::to_spec;
@@ -39,7 +41,7 @@ fn a_kafka_consumer_that_is_behind_continues_at_the_new_start_but_not_after_a_tr
         let start = image.first_offset(image.topics[&name("paid")].id, p(0));
         node.truncate_topic(&me(), &name("paid"), vec![(p(0), start.advance(1))]).await.expect("it is truncated");
         let refused = kafka_records(&node, Offset(4)).await;
-        assert!(matches!(refused, Err(KafkaReadError::Fetch(FetchError::BelowStart { .. }))), "{refused:?}");
+        assert_matches!(refused, Err(KafkaReadError::Fetch(FetchError::BelowStart { .. })));
     });
 }
 

@@ -1,5 +1,7 @@
 //! The bounded queries of a dashboard in a ticket: the values of the page, and access by membership.
 
+use std::assert_matches;
+
 use levada_api::NamedQuery;
 use levada_harness::{me, produce};
 use levada_queries::BearerError;
@@ -83,10 +85,7 @@ fn a_bearer_reads_why_its_value_is_rejected() {
             ("AND product = $", json!(["fig"]), "write IN (?)"),
         ] {
             let result = numbers(&node, &format!("SELECT n FROM s WHERE shop = ? {rest}"), json!([value])).await;
-            assert!(
-                matches!(&result, Err(BearerError::Shown(error)) if error.to_string().contains(words)),
-                "{result:?}"
-            );
+            assert_matches!(&result, Err(BearerError::Shown(error)) if error.to_string().contains(words));
         }
     });
 }
