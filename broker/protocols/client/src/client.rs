@@ -342,7 +342,8 @@ fn http_client(base: &Url, options: ClientOptions<'_>, silence_max: Duration) ->
         builder = builder.no_proxy();
     }
     if let Some(token) = options.token {
-        let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| ClientError::Token)?;
+        let mut value =
+            HeaderValue::try_from(format!("Bearer {token}").into_bytes()).map_err(|_| ClientError::Token)?;
         value.set_sensitive(true);
         let mut headers = HeaderMap::new();
         headers.insert(AUTHORIZATION, value);

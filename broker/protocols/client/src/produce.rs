@@ -193,11 +193,12 @@ impl Client {
             .query(&[("partition", options.partition)])
             .query(&[("timestamp", options.timestamp)])
             .body(body);
+        // As bytes, because a header value made from a string must be ASCII.
         if let Some(content_type) = &options.content_type {
-            request = request.header(CONTENT_TYPE, content_type);
+            request = request.header(CONTENT_TYPE, content_type.as_bytes());
         }
         for (name, value) in &options.headers {
-            request = request.header(format!("Record-Header-{name}"), value);
+            request = request.header(format!("Record-Header-{name}"), value.as_bytes());
         }
         let request = with_key(request, options.idempotency_key.as_deref());
         Ok(self.send_for_json::<RawAnswer>(request).await?.into())
@@ -234,7 +235,7 @@ fn is_retryable(placement: &Placement) -> bool {
 pub(crate) fn with_key(request: RequestBuilder, key: Option<&str>) -> RequestBuilder {
     const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
     match key {
-        Some(key) => request.header(IDEMPOTENCY_KEY, key),
+        Some(key) => request.header(IDEMPOTENCY_KEY, key.as_bytes()),
         None => request,
     }
 }

@@ -170,7 +170,7 @@ pub(crate) fn to_header_map(headers: &BTreeMap<String, Secret>) -> Result<Header
     for (name, value) in headers {
         let name =
             HeaderName::try_from(name).map_err(|_| "expected names such as X-Api-Key, without a colon or a space")?;
-        let Ok(mut value) = HeaderValue::try_from(value.expose()) else {
+        let Ok(mut value) = HeaderValue::from_bytes(value.expose().as_bytes()) else {
             return Err(format!("the value of {name} has a control character; remove it"));
         };
         value.set_sensitive(true);

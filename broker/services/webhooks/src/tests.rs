@@ -201,7 +201,7 @@ impl Receiver {
 
 impl Post {
     fn header(&self, name: &str) -> &str {
-        self.headers[name].to_str().expect("text")
+        str::from_utf8(self.headers[name].as_bytes()).expect("text")
     }
 }
 

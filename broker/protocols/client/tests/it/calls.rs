@@ -114,7 +114,7 @@ async fn a_raw_body_has_its_key_type_and_headers() {
         partition: Some(1),
         timestamp: Some(3),
         content_type: Some("image/png".into()),
-        headers: vec![("trace".into(), "abc".into())],
+        headers: vec![("trace".into(), "Zoë".into())],
         idempotency_key: Some("once".into()),
     };
     let placed = client.produce_raw("t", "bytes", &options).await.expect("it is stored");
@@ -123,7 +123,7 @@ async fn a_raw_body_has_its_key_type_and_headers() {
     assert_eq!(request.line, "POST /v1/topics/t/raw?key=a+b&partition=1&timestamp=3 HTTP/1.1");
     assert_eq!(request.body, "bytes");
     let headers = ["content-type", "record-header-trace", "idempotency-key"].map(|name| request.header(name));
-    assert_eq!(headers, [Some("image/png"), Some("abc"), Some("once")]);
+    assert_eq!(headers, [Some("image/png"), Some("Zoë"), Some("once")]);
 }
 
 #[tokio::test]

@@ -396,7 +396,7 @@ mod tests {
 
     /// The id of a request that was sent with this one.
     fn id_of_request_with(sent: &str) -> HeaderValue {
-        let sent = HeaderValue::try_from(sent).expect("a value");
+        let sent = HeaderValue::from_bytes(sent.as_bytes()).expect("a value");
         let mut headers = HeaderMap::new();
         headers.insert(X_REQUEST_ID, sent);
         request_id(&headers)

@@ -101,7 +101,7 @@ mod tests {
                 Some(Sent::Ticket(text)) => prop_assert!(text.is_empty() || Ticket::looks_like(text)),
                 other => prop_assert!(other.is_none()),
             }
-            let [authorization, protocols] = [authorization, protocols].map(|text| HeaderValue::try_from(text).expect("a value"));
+            let [authorization, protocols] = [authorization, protocols].map(|text| HeaderValue::try_from(text.into_bytes()).expect("a value"));
             let mut headers = HeaderMap::new();
             headers.insert(header::SEC_WEBSOCKET_PROTOCOL, protocols);
             prop_assert!(!matches!(Sent::find(&headers, &uri), Some(Sent::Malformed(_))));

@@ -30,9 +30,9 @@ pub(crate) async fn session(broker: &Harness, token: &str) -> String {
 
 /// A request that has only these headers.
 pub(crate) fn request_with(broker: &Harness, method: Method, path: &str, headers: &[(&str, &str)]) -> RequestBuilder {
-    headers
-        .iter()
-        .fold(broker.request_without_login(method, path), |request, (name, value)| request.header(*name, *value))
+    headers.iter().fold(broker.request_without_login(method, path), |request, (name, value)| {
+        request.header(*name, value.as_bytes())
+    })
 }
 
 /// `GET path` with only these headers.

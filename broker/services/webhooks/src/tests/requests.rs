@@ -24,7 +24,7 @@ fn expected_signature(post: &Post, secret: &str) -> String {
 fn each_value_is_posted_once_with_its_type_the_headers_and_a_signature() {
     simulate(1, async {
         let (_cluster, node, receiver) = start(1, &[]).await;
-        let webhook = node.put(json!({"concurrency": 1, "headers": {"X-Key": "k"}})).await;
+        let webhook = node.put(json!({"concurrency": 1, "headers": {"X-Key": "Zoë"}})).await;
         node.add(&[r#"{"n": 1}"#, "plain"]).await;
         node.until_finished().await;
         let posts = receiver.posts();
@@ -32,7 +32,7 @@ fn each_value_is_posted_once_with_its_type_the_headers_and_a_signature() {
         assert_eq!(seen, [(r#"{"n": 1}"#, "application/json"), ("plain", "application/octet-stream")]);
         let secret = webhook.secret.expect("it is generated").0;
         for post in &posts {
-            assert_eq!((&*post.url, post.header("x-key")), (URL, "k"));
+            assert_eq!((&*post.url, post.header("x-key")), (URL, "Zoë"));
             assert_eq!(post.header("webhook-signature"), expected_signature(post, &secret));
             assert!(post.header("webhook-timestamp").starts_with("17000000"), "{post:?}");
         }
