@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 import { script } from './levada-parts.js';
-import { aggregator, filter, murmur2, partitioner, stateful, transform } from './levada.js';
+import { aggregator, assignor, filter, murmur2, partitioner, stateful, transform } from './levada.js';
 import { handle, keys } from './testing.js';
 
 const declared = ({ module }) => Object.keys(module.describe().fields).sort().join(' ');
@@ -292,4 +292,18 @@ test('a filter and murmur2 reject what they would misread', () => {
 
 test('a function may keep a cache in its config', () => {
   assert.equal(call(filter({ keep: ({ value }, config) => (config.pattern ??= /1/).test(value.id) })).length, 1);
+});
+
+test('an assignor gets each lag as a Number, although the bindings pass a BigInt', () => {
+  let lags;
+  const made = assignor({
+    assign({ topics }) {
+      lags = topics[0].partitions.map(({ lag }) => lag);
+      return [];
+    },
+  });
+  made.module.init('{}');
+  const partitions = [5n, null, 7].map((lag, partition) => ({ partition, lag }));
+  made.assignor.assign({ members: [], topics: [{ partitions }] });
+  assert.deepEqual(lags, [5, null, 7]);
 });

@@ -18,10 +18,8 @@ class Encoder {
   encoding = 'utf-8';
 
   encode(text = '') {
-    // Node.js 18, which may run the tests, does not have the faster function.
-    const whole = String(text).toWellFormed?.() ?? String(text).replace(/[\ud800-\udfff]/gu, '\ufffd');
-    const binary = unescape(encodeURIComponent(whole));
-    return Uint8Array.fromBase64?.(btoa(binary)) ?? Uint8Array.from(binary, (char) => char.charCodeAt(0));
+    const binary = unescape(encodeURIComponent(String(text).toWellFormed()));
+    return Uint8Array.fromBase64(btoa(binary));
   }
 
   encodeInto(text, target) {
@@ -43,7 +41,7 @@ class Decoder {
   decode(input = new Uint8Array(), { stream = false } = {}) {
     if (this.encoding !== 'utf-8' || stream) throw new RangeError('the TextDecoder of a module reads only whole texts in UTF-8');
     const bytes = ArrayBuffer.isView(input) ? new Uint8Array(input.buffer, input.byteOffset, input.byteLength) : new Uint8Array(input);
-    const binary = bytes.toBase64 ? atob(bytes.toBase64()) : Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
+    const binary = atob(bytes.toBase64());
     let text = decoded(binary);
     if (text === undefined && this.fatal) throw new TypeError('the bytes are not UTF-8');
     text ??= binary.replace(CHARACTER, (character) => decoded(character) ?? '\ufffd');
@@ -63,7 +61,7 @@ function decoded(binary) {
 // `copies` has the copy of each object so far, so that an object may contain itself.
 function copied(value, copies) {
   if (typeof value === 'function' || typeof value === 'symbol') throw new TypeError(`structuredClone cannot copy a ${typeof value}`);
-  if (typeof value !== 'object' || value === null || JSON.isRawJSON?.(value) || binaryParts.has(value)) return value;
+  if (typeof value !== 'object' || value === null || JSON.isRawJSON(value) || binaryParts.has(value)) return value;
   if (copies.has(value)) return copies.get(value);
   const known = (copy) => copies.set(value, copy) && copy;
   if (value instanceof Date || value instanceof RegExp) return known(new value.constructor(value));

@@ -153,9 +153,9 @@ function hasLargeNumber(json) {
   return hostRecords?.hasLargeNumber(json) ?? /\d{16}|\d[eE]/.test(json);
 }
 
-// A large integer stays a Number only if that has both its value and its digits. Node.js 20 passes no context.
+// A large integer stays a Number only if that has both its value and its digits.
 function exactNumber(_, value, context) {
-  if (typeof value !== 'number' || Math.abs(value) < 2 ** 53 || !context) return value;
+  if (typeof value !== 'number' || Math.abs(value) < 2 ** 53) return value;
   if (!/^-?\d+$/.test(context.source)) return isFinite(value) ? value : JSON.rawJSON(context.source);
   const integer = BigInt(context.source);
   return String(value) === context.source && BigInt(value) === integer ? value : integer;
@@ -163,7 +163,7 @@ function exactNumber(_, value, context) {
 
 // What JavaScript has written from a Number, such as a large sum, stays a Number.
 function storedValue(name, value, context) {
-  if (typeof value === 'number') return String(value) === context?.source ? value : exactNumber(name, value, context);
+  if (typeof value === 'number') return String(value) === context.source ? value : exactNumber(name, value, context);
   if (value?.[BARE] === 0 && delete value[BARE]) return Object.setPrototypeOf(value, barePrototype);
   const binary = value?.[BINARY];
   if (binary?.[1] === LARGE) return binary[0] === null ? STORED_BINARY_KEY : binaryHeader(binary[0]);
@@ -221,7 +221,7 @@ function checkedJson(value, kind, name) {
 function isBare(value) {
   if (typeof value !== 'object' || value === null) return false;
   const prototype = getPrototypeOf(value);
-  return prototype === ONLY_HAS_OWN || (prototype === null && !JSON.isRawJSON?.(value));
+  return prototype === ONLY_HAS_OWN || (prototype === null && !JSON.isRawJSON(value));
 }
 
 /**
@@ -263,7 +263,7 @@ Date.prototype.toJSON = function toJSON(name) {
   return dateToJson.call(this, name);
 };
 
-if (JSON.rawJSON) Object.defineProperty(BigInt.prototype, 'toJSON', { value: bigIntToJson, writable: true, configurable: true });
+Object.defineProperty(BigInt.prototype, 'toJSON', { value: bigIntToJson, writable: true, configurable: true });
 
 // The last large integer that the module itself has written. With these, `JSON.parse(JSON.stringify(value))` is an exact copy.
 let ownDigits;
@@ -514,7 +514,7 @@ function recordsJson(records, input, isTombstone) {
 function usualRecordJson(record, valueName) {
   if (record?.constructor !== Object) return undefined;
   const names = keys(record);
-  const hasKey = names.length === 2 && names.includes('key') && typeof record.key === 'string' && record.key.isWellFormed?.();
+  const hasKey = names.length === 2 && names.includes('key') && typeof record.key === 'string' && record.key.isWellFormed();
   if (!(hasKey ? names.includes('value') : names.length === 1 && names[0] === 'value') || record.value === undefined) return undefined;
   const value = checkedJson(record.value, 'result', valueName);
   return hasKey ? `{"key":${stringify(record.key)},"value":${value}}` : `{"value":${value}}`;
@@ -615,13 +615,13 @@ function textJson(text, path) {
 // Checks a text that becomes UTF-8.
 export function checkedText(text, path) {
   if (typeof text !== 'string') throw new Misfit(text, 'expected a text', path);
-  if (wellFormed(text) === text) return text;
+  if (text.isWellFormed()) return text;
   throw new Misfit(text, 'it has half of a character, as after a cut through an emoji; use toWellFormed()', path);
 }
 
-// Replaces each half of a character. Node.js 18 does not have the faster function.
+// Replaces each half of a character.
 export function wellFormed(text) {
-  return text.toWellFormed?.() ?? text.replace(/[\ud800-\udfff]/gu, '\ufffd');
+  return text.toWellFormed();
 }
 
 // A timer must not fire early, so only its fraction is rounded, and up.
@@ -633,5 +633,5 @@ function millisecondsOf(time, name) {
 }
 
 export function base64(bytes) {
-  return bytes.toBase64?.() ?? btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+  return bytes.toBase64();
 }

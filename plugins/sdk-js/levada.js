@@ -88,7 +88,11 @@ export function log(level, message) {
 
 // Adds to one of the module's counters, which its statistics show.
 export function counter(name, delta = 1) {
-  if (!isRepeating) host?.counter(name, Number(delta));
+  if (isRepeating || !host) return;
+  // componentize-qjs takes a u64 only as a BigInt, and wraps one that is out of range.
+  const whole = Math.trunc(Number(delta)) || 0;
+  if (whole < 0 || whole >= 2 ** 64) throw new RangeError(`invalid delta ${delta} for the counter ${name}: expected 0 to 2^64 - 1`);
+  host.counter(name, BigInt(whole));
 }
 
 // QuickJS has no console.
@@ -230,7 +234,19 @@ export function partitioner(options) {
 // an index in `input.topics`.
 export function assignor(options) {
   const { module, run } = createModule(options, options.fields ?? [], ['assign']);
-  return { module, assignor: { assign: (input) => run('assign', (config) => checkedAssignment(options.assign(input, config))) } };
+  const assign = (input) => run('assign', (config) => checkedAssignment(options.assign(withLagsAsNumbers(input), config)));
+  return { module, assignor: { assign } };
+}
+
+/**
+ * componentize-qjs passes a u64 as a BigInt, but the SDK's types promise a Number.
+ * @param {{ topics?: { partitions?: { lag?: bigint | number | null }[] }[] }} input a unit test may omit any part
+ */
+function withLagsAsNumbers(input) {
+  for (const topic of input?.topics ?? []) {
+    for (const partition of topic.partitions ?? []) if (typeof partition.lag === 'bigint') partition.lag = Number(partition.lag);
+  }
+  return input;
 }
 
 // Computes values from groups of records. `zero(config)` returns an empty accumulator, any JSON. `add(accumulator, record, group, config)`
@@ -880,17 +896,14 @@ function placeIn(stack) {
 }
 
 // Layouts. In QuickJS, a loop over bytes is many times slower than a native function. So a whole layout becomes a *binary
-// string*, which has a character for each byte, and texts are slices of it. Node.js 20 does not have the functions for Base64.
+// string*, which has a character for each byte, and texts are slices of it.
 
 function binaryOf(bytes) {
-  if (bytes.toBase64) return atob(bytes.toBase64());
-  let binary = '';
-  for (let at = 0; at < bytes.length; at += 4096) binary += String.fromCharCode.apply(null, bytes.subarray(at, at + 4096));
-  return binary;
+  return atob(bytes.toBase64());
 }
 
 function bytesOf(binary) {
-  return Uint8Array.fromBase64?.(btoa(binary)) ?? Uint8Array.from(binary, (char) => char.charCodeAt(0));
+  return Uint8Array.fromBase64(btoa(binary));
 }
 
 function text(bytes) {

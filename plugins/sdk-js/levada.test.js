@@ -152,9 +152,6 @@ test('the examples of the README accept every record', async () => {
   const accumulators = answers(aggregating.aggregator.fold(groups([{ key: 'a', places: [0, 1, 2] }]), orders, false));
   const window = { startMs: 0, endMs: 500 };
   assert.deepEqual(answers(aggregating.aggregator.result(groups([{ key: 'a', window, accumulators }]))), [6]);
-  // Node.js has these two functions of QuickJS only from version 25 on.
-  Uint8Array.prototype.toBase64 ??= function toBase64() { return Buffer.from(this).toString('base64'); };
-  Uint8Array.fromBase64 ??= (text) => new Uint8Array(Buffer.from(text, 'base64'));
   sketch.module.init('{}');
   const visits = Array.from({ length: 3000 }, (_, index) => `{"customer":"c${index % 1000}"}`);
   const registers = answers(sketch.aggregator.fold(groups([{ key: 'a', places: [...visits.keys()] }]), batch(visits), false));
