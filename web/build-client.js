@@ -28,7 +28,7 @@ async function bundle(name) {
     build: {
       target: 'es2022',
       lib: { entry: `${SOURCES}${name}.ts`, formats: ['es'] },
-      rollupOptions: { external: ['./levada.js'], makeAbsoluteExternalsRelative: false },
+      rolldownOptions: { external: ['./levada.js'], makeAbsoluteExternalsRelative: false },
       minify: false,
       write: false,
     },

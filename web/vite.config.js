@@ -28,7 +28,14 @@ export default defineConfig({
     target: 'es2022',
     // All styles together are small. One file saves a dozen requests.
     cssCodeSplit: false,
-    rollupOptions: { output: { experimentalMinChunkSize: 4000 } },
+    // Without this group, the first load needs a separate request for each small module that pages share.
+    rolldownOptions: {
+      output: {
+        codeSplitting: {
+          groups: [{ name: 'shared', test: (id) => !id.includes('node_modules'), minShareCount: 3 }],
+        },
+      },
+    },
     assetsInlineLimit: 0,
     reportCompressedSize: false,
     modulePreload: { polyfill: false },

@@ -4,7 +4,7 @@ export function sum<T>(items: T[], count: (item: T) => number): number {
   return items.reduce((total, item) => total + count(item), 0);
 }
 
-/** Like `Map.groupBy`, which Node 20 and older browsers do not have. */
+/** Like `Map.groupBy`, which older browsers do not have. */
 export function groupBy<T, Key>(items: T[], keyOf: (item: T) => Key): Map<Key, T[]> {
   const groups = new Map<Key, T[]>();
   for (const item of items) {

@@ -3,11 +3,21 @@
   import type { Operation } from '../../access/grants';
 
   let { offered, selected = $bindable() }: { offered: Operation[]; selected: Operation[] } = $props();
+
+  function select(operation: Operation, isSelected: boolean) {
+    selected = offered.filter((other) => (other === operation ? isSelected : selected.includes(other)));
+  }
 </script>
 
 <div class="actions" role="group" aria-label="Operations">
   {#each offered as operation (operation)}
-    <label class="check"><input type="checkbox" value={operation} bind:group={selected} />{operation}</label>
+    <label class="check">
+      <input
+        type="checkbox"
+        value={operation}
+        bind:checked={() => selected.includes(operation), (isSelected) => select(operation, isSelected)}
+      />{operation}
+    </label>
   {/each}
 </div>
 
