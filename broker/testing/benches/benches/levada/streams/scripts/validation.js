@@ -2,8 +2,9 @@
 
 import { transform } from 'levada';
 import geohash from 'ngeohash';
+// Version 2 has the licence AGPL, so this is version 1.
 import UAParser from 'ua-parser-js';
-import { z } from 'zod';
+import * as z from 'zod';
 
 export default transform({
   /** @param {{ least: number }} config */
