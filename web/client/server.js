@@ -4,11 +4,6 @@
 
 export const FROM_PAGE = Symbol('FROM_PAGE');
 
-/** A string or a number in JSON. */
-const JSON_VALUE = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** Marks the digits of a large integer while JSON is parsed or written. No stored string begins with it. */
-const BIGINT_MARK = `bigint ${Math.random()} `;
-
 export class LevadaError extends Error {
   /**
    * @param {Problem} problem
@@ -142,12 +137,9 @@ async function* linesOf(response) {
  */
 function parseExactly(text) {
   if (!/\d{16}/.test(text)) return JSON.parse(text);
-  const marked = text.replace(JSON_VALUE, (value) =>
-    /^-?\d+$/.test(value) && !Number.isSafeInteger(Number(value)) ? `"${BIGINT_MARK}${value}"` : value,
-  );
-  return JSON.parse(marked, (_, value) =>
-    typeof value === 'string' && value.startsWith(BIGINT_MARK)
-      ? BigInt(value.slice(BIGINT_MARK.length))
+  return JSON.parse(text, (_, value, { source }) =>
+    typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(source)
+      ? BigInt(source)
       : value,
   );
 }
@@ -180,16 +172,14 @@ function valueText(value, position) {
     );
   const text = JSON.stringify(value, function (name, converted) {
     const part = this[name];
-    if (typeof part === 'bigint') return `${BIGINT_MARK}${part}`;
+    if (typeof part === 'bigint') return JSON.rawJSON(String(part));
     const isMissing = converted === undefined && Array.isArray(this);
     const isNotFinite = typeof converted === 'number' && !Number.isFinite(converted);
     if (isMissing || isNotFinite || (converted === null && part instanceof Date)) throw invalid(part);
     return converted;
   });
   if (text === undefined) throw invalid(value);
-  return text.replace(JSON_VALUE, (part) =>
-    part.startsWith(`"${BIGINT_MARK}`) ? part.slice(BIGINT_MARK.length + 1, -1) : part,
-  );
+  return text;
 }
 
 /**
