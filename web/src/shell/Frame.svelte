@@ -62,7 +62,7 @@
           {#if section && router.name}<a href={href(section.id)}>{section.title}</a> /{/if}
           <b class="clip">{title}</b>
         </nav>
-        <button class="search dim" aria-label="Search everything" onclick={() => (dialog = 'search')}>
+        <button class="search dim" aria-label="Search everything, Ctrl K" onclick={() => (dialog = 'search')}>
           <Icon name="search" /><span class="opt">Search everything</span><kbd class="opt">Ctrl K</kbd>
         </button>
         {#if session.user && !session.isAnonymous}<Account user={session.user} />{/if}

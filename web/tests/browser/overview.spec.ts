@@ -28,7 +28,7 @@ test.describe('with the demo', () => {
     expect(bytes).toBeLessThan(FIRST_LOAD_BYTES_MAX);
     await expectAccessible(page);
     await page.getByRole('link', { name: 'Show the data flow' }).click();
-    await expect(page.getByRole('link', { name: 'topic earthquakes', exact: true })).toBeVisible();
+    await expect(page.getByRole('link', { name: /^topic earthquakes \d/ })).toBeVisible();
   });
 });
 

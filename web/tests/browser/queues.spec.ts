@@ -97,7 +97,7 @@ test('a queue is found from other pages, and is paused, reset and deleted', asyn
   // The overview must not depend on the list of queues, which fails while a coordinator is missing.
   await page.route('**/v1/queues?*', (route) => route.fulfill({ status: 503 }));
   await page.getByRole('link', { name: 'Overview' }).click();
-  await expect(page.getByRole('link', { name: 'topic flights', exact: true })).toBeVisible();
+  await expect(page.getByRole('link', { name: /^topic flights \d/ })).toBeVisible();
   await page.unroute('**/v1/queues?*');
   await expect(title).toHaveText('board is paused. Everything else is running.');
   await page.getByRole('link', { name: 'board paused, lag 20' }).click();

@@ -21,13 +21,22 @@
   let { node, bank }: { node: FlowNode; bank: number } = $props();
 
   const rate = $derived(`${formatRate(node.rate ?? 0)}/s`);
+  const shownName = $derived(
+    shorten(node.name, { topic: 27 - rate.length, mirror: 15, processor: 22, reader: 20 }[node.kind]),
+  );
+  // Speech input needs the visible text in the label (WCAG 2.5.3), and a screen reader needs the whole name.
+  const label = $derived(
+    [node.kind, node.name, shownName !== node.name && shownName, node.kind === 'topic' && rate, node.note]
+      .filter(Boolean)
+      .join(' '),
+  );
   const noteClass = $derived(`t-num t-${node.trouble ?? 'dim'}`);
 </script>
 
 <!-- Without the group, Svelte would create an HTML link, which an SVG does not draw. -->
 <g>
-  <a href={node.href} aria-label="{node.kind} {node.name} {node.note}">
-    <title>{node.name}</title>
+  <title>{node.name}</title>
+  <a href={node.href} aria-label={label}>
     {#if node.kind === 'topic'}
       {const paths = $derived(
         seriesPaths(samples.rates(topicMetric(node.name, 'records_in'), 60), TOPIC_WIDTH - 1, 18),
@@ -36,7 +45,7 @@
       <g transform="translate(0.5 6.5)">
         <path class="node-area" d={paths.area} /><path class="node-line" d={paths.line} />
       </g>
-      <text class="t-name" x="10" y="-7">{shorten(node.name, 27 - rate.length)}</text>
+      <text class="t-name" x="10" y="-7">{shownName}</text>
       <text class="t-num" x={TOPIC_WIDTH - 10} y="-7" text-anchor="end">{rate}</text>
       <text class={noteClass} x="10" y="12">{node.note}</text>
     {:else if node.kind === 'mirror'}
@@ -49,7 +58,7 @@
         d="M-16 -13a16 6 0 0 0 32 0M-16 -4.3a16 6 0 0 0 32 0M-16 4.3a16 6 0 0 0 32 0"
       />
       {#if node.trouble === 'wait'}<path class="gate shut" d="M23 -14v28" />{/if}
-      <text class="t-name halo" y="34" text-anchor="middle">{shorten(node.name, 15)}</text>
+      <text class="t-name halo" y="34" text-anchor="middle">{shownName}</text>
       <text class="{noteClass} t-small halo" y="48" text-anchor="middle">{node.note}</text>
     {:else if node.kind === 'processor'}
       <circle class={['wheel', { failed: node.trouble === 'fail' }]} r="17" />
@@ -57,7 +66,7 @@
       <g transform="translate(-12 -12) scale(1.5)">
         <path class={['spokes', { turn: !node.trouble }]} d={ICONS.processor} />
       </g>
-      <text class="t-name halo" y="32" text-anchor="middle">{shorten(node.name, 22)}</text>
+      <text class="t-name halo" y="32" text-anchor="middle">{shownName}</text>
       <text class="{noteClass} t-small halo" y="46" text-anchor="middle">{node.note}</text>
     {:else}
       {#if node.trouble}
@@ -69,7 +78,7 @@
       {:else}
         <path class="gate" d="M0 {-bank - 2}v-8M0 {bank + 2}v8" />
       {/if}
-      <text class="t-name" x="14" y="-2">{shorten(node.name, 20)}</text>
+      <text class="t-name" x="14" y="-2">{shownName}</text>
       <text class={noteClass} x="14" y="14">{node.note}</text>
     {/if}
   </a>

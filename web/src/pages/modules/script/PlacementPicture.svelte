@@ -64,12 +64,12 @@
         style:width="{barWidth}px"
         onclick={() => (selected = partition === selected ? undefined : partition)}
       >
+        <span class="partition dim num">{partition}</span>
         {#if barWidth >= 36}<span class={['num', { dim: chosen === 0 }]}>{share(chosen)}</span>{/if}
         <svg width={barWidth} {height} aria-hidden="true">
           <Basin width={barWidth} {height} fill={chosen / top} open />
           <path class="today" d="M0 {height * (1 - today / top)}h{barWidth}" />
         </svg>
-        <span class="dim num">{partition}</span>
       </button>
     {/each}
   </div>
@@ -139,6 +139,10 @@
     background: none;
     font-size: 11px;
     white-space: nowrap;
+  }
+  /* It is below the bar, but first in the text, as in the button's label. */
+  .partition {
+    order: 1;
   }
   button:hover,
   [aria-pressed='true'] {
