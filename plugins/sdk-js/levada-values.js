@@ -426,7 +426,7 @@ export function verdictJson(verdict, input, isTombstone) {
   if ((emit === undefined) === (reject === undefined)) throw new Misfit(verdict, rule);
   if (emit !== undefined) return `{"emit":[${recordsJson(emit, input, isTombstone)}]}`;
   if (typeof reject !== 'string') throw new Misfit(reject, 'expected the reason as a text', 'reject');
-  return `{"reject":${stringify(wellFormed(reject))}}`;
+  return `{"reject":${stringify(reject.toWellFormed())}}`;
 }
 
 // The same for a stateful module. The event of a timer has no `input`.
@@ -617,11 +617,6 @@ export function checkedText(text, path) {
   if (typeof text !== 'string') throw new Misfit(text, 'expected a text', path);
   if (text.isWellFormed()) return text;
   throw new Misfit(text, 'it has half of a character, as after a cut through an emoji; use toWellFormed()', path);
-}
-
-// Replaces each half of a character.
-export function wellFormed(text) {
-  return text.toWellFormed();
 }
 
 // A timer must not fire early, so only its fraction is rounded, and up.

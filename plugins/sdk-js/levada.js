@@ -23,7 +23,7 @@
 import { findHeaderMistake, findReads, mentions, script, warn, warnings } from './levada-parts.js';
 import {
   BINARY_KEY, binaryHeader, checkedAssignment, checkedPartition, chooseBarePrototype, eventsFromJson, fromJson, hasPart, isKept, kindOf,
-  losesTombstone, Misfit, reactionJson, Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
+  losesTombstone, Misfit, reactionJson, Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson,
 } from './levada-values.js';
 
 const LAYOUT_VERSION = 1;
@@ -83,7 +83,7 @@ export function log(level, message) {
   if (isRepeating) return;
   if (!host) console[level](message);
   else if (early) early.push([level, String(message)]);
-  else host.log(level, wellFormed(String(message)));
+  else host.log(level, String(message).toWellFormed());
 }
 
 // Adds to one of the module's counters, which its statistics show.
@@ -679,8 +679,10 @@ function callOf(timeMs, seed) {
   return {
     timeMs: Number(timeMs),
     get seed() {
-      const [low, high] = hostRecords?.seed(current) ?? [seed, 0];
-      return (BigInt(high) << 32n) | BigInt(low);
+      if (!hostRecords) return BigInt(seed);
+      // componentize-qjs passes a u32 as a signed number.
+      const [low, high] = hostRecords.seed(current);
+      return (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0);
     },
   };
 }
@@ -872,7 +874,7 @@ export function failure(error, origin) {
   if (error instanceof ReferenceError && Object.hasOwn(MISSING_GLOBALS, text)) text += `; ${MISSING_GLOBALS[text]}`;
   const place = placeIn(`${error?.stack}\n${origin?.fileName}:${origin?.lineNumber}:${origin?.columnNumber}`);
   // The broker cuts a reason after 1 KiB, which must not cost the line.
-  return wellFormed(place ? `${text.length > 800 ? `${text.slice(0, 800).replace(/[\ud800-\udbff]$/, '')}…` : text} (${place})` : text);
+  return (place ? `${text.length > 800 ? `${text.slice(0, 800).replace(/[\ud800-\udbff]$/, '')}…` : text} (${place})` : text).toWellFormed();
 }
 
 // Bad records fail in few places, and the search of a stack takes as long as a hundred good records.

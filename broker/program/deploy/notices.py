@@ -62,7 +62,7 @@ def interpreter_crates() -> Iterator[Library]:
     """componentize-qjs has QuickJS and its bindings compiled, and without their notices."""
     with tempfile.TemporaryDirectory() as folder:
         manifest = Path(folder, "Cargo.toml")
-        manifest.write_text('package = { name = "notices", edition = "2024" }\nlib.path = "lib.rs"\ndependencies.rquickjs = "=0.13.0"')
+        manifest.write_text('package = { name = "notices", edition = "2024" }\nlib.path = "lib.rs"\ndependencies.rquickjs = "=0.14.0"')
         for package in json.loads(output_of("cargo", "metadata", f"--manifest-path={manifest}", "--format-version=1"))["packages"]:
             if package["name"] in ["rquickjs", "rquickjs-sys"]:
                 notices = notices_in(Path(package["manifest_path"]).parent)

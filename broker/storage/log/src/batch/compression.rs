@@ -98,7 +98,7 @@ impl Codec {
             Self::Gzip => (Box::new(flate2::bufread::MultiGzDecoder::new(packed)), 32 << 10),
             Self::Snappy => (Box::new(snappy::Blocks::new(packed, limit_bytes)?), BLOCK_BYTES_MAX),
             Self::Lz4 if !start.starts_with(&lz4::MAGIC) => return Err(self.damaged("it does not start as a frame")),
-            Self::Lz4 => (Box::new(lz4::Frame::new(packed)), BLOCK_BYTES_MAX),
+            Self::Lz4 => (Box::new(lz4::Frame::new(packed).map_err(|error| self.error(error))?), BLOCK_BYTES_MAX),
             Self::Zstd => {
                 let window_log = zstd_window::allowed_log(start);
                 let mut decoder =
