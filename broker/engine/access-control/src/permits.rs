@@ -205,8 +205,6 @@ fn count_down<K: Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
 
 #[cfg(test)]
 mod tests {
-    use std::assert_matches;
-
     use futures_util::FutureExt;
     use levada_model::{Login, RequestSource};
 
@@ -235,7 +233,7 @@ mod tests {
         let error = permits.try_take(&a).err().expect("it has its share").to_string();
         assert_eq!(error, "a has 3 of the 4 permits, and the rest is in use or reserved for other principals");
         let of_b = permits.try_take(&b).expect("the reserve");
-        assert_matches!(permits.try_take(&Principal::operator()), Err(NoPermit::Full { .. }));
+        assert!(matches!(permits.try_take(&Principal::operator()), Err(NoPermit::Full { .. })));
 
         let mut calls = [&b, &b, &b, &c].map(|who| Box::pin(permits.take(who)));
         assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));

@@ -1,6 +1,5 @@
 //! States of a model checker that are compared by a hash of their printed form.
 
-use std::assert_matches;
 use std::fmt::Debug;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
@@ -57,7 +56,7 @@ where
     let steps_max = quick_or_full(QUICK_STEPS_MAX, usize::MAX);
     let checked = model.checker().threads(2).target_state_count(steps_max).spawn_bfs().join();
     for (name, path) in checked.discoveries() {
-        assert_matches!(checked.discovery_classification(name), DiscoveryClassification::Example, "{name}: {path}");
+        assert!(matches!(checked.discovery_classification(name), DiscoveryClassification::Example), "{name}: {path}");
     }
     if checked.state_count() >= steps_max {
         return;

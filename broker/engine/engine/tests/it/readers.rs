@@ -66,11 +66,11 @@ async fn a_reader_continues_where_another_stopped() {
     assert_eq!(seen, [(0, "a".to_owned()), (0, "b".to_owned()), (1, "c".to_owned())]);
     let mut beyond = positions.clone();
     beyond.next[0].1 = Offset(9);
-    assert_matches!(resume(beyond).await, Err(FetchError::BeyondEnd { .. }));
+    assert!(matches!(resume(beyond).await, Err(FetchError::BeyondEnd { .. })));
     engine.delete_topic(&me(), &name("t")).await.expect("deleted");
-    assert_matches!(resume(positions.clone()).await, Err(FetchError::NotFound(_)));
+    assert!(matches!(resume(positions.clone()).await, Err(FetchError::NotFound(_))));
     create(&engine, "t", 2, &[]).await;
-    assert_matches!(resume(positions).await, Err(FetchError::OtherTopic { .. }), "another topic of the same name");
+    assert!(matches!(resume(positions).await, Err(FetchError::OtherTopic { .. })), "another topic of the same name");
 }
 
 #[tokio::test]

@@ -101,7 +101,7 @@ fn lost_files_of_a_loaded_module_are_stored_again_after_an_upload() {
     let wasm = Bytes::from(Guest::new().build());
     let module = bench.module(&wasm);
     bench.host.keep_only(&[].into());
-    assert_matches!(module.dry_run(), Err(ModuleLoadError::Host { .. }), "the files for a dry run are deleted");
+    assert!(matches!(module.dry_run(), Err(ModuleLoadError::Host { .. })), "the files for a dry run are deleted");
     let same = bench.host.compile(&wasm).expect("a module");
     assert_eq!(same.describe(), module.describe());
     works(&module.dry_run().expect("a dry run"));

@@ -1,6 +1,5 @@
 //! Tokens, sessions, login codes and tickets on one node.
 
-use std::assert_matches;
 use std::sync::atomic::AtomicUsize;
 
 use levada_access::{Credential, Verifier};
@@ -279,7 +278,7 @@ fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_ticke
         let before = node.describe_access(&by_operator);
 
         let bench = bench.with(disk.crash(&levada_log::CrashPlan::all_lost()));
-        assert_matches!(start(&bench, LoginMode::Off, new_operator_token()), Err(OpenError::LoginOff));
+        assert!(matches!(start(&bench, LoginMode::Off, new_operator_token()), Err(OpenError::LoginOff)));
         let node = start(&bench, LoginMode::WithPrincipals, new_operator_token()).expect("the engine opens");
         assert!(node.needs_login() && node.describe_access(&operator()) == before);
         assert!(log_in(&node, &secret).is_ok() && log_in(&node, &ticket).is_ok());

@@ -27,6 +27,7 @@ fn scripts_of_all_worlds_and_functions_run_and_survive_a_restart() {
     an_error_names_its_line(&server);
     scripts_share_no_instance(&server);
     a_clone_keeps_the_digits(&server);
+    unsigned_integers_cross_the_bindings(&server);
     functions_have_a_body(&server);
     a_function_without_parameters_makes_ids_and_keeps_its_module(&server);
     functions_return_exact_values_or_fail(&server);
@@ -125,6 +126,14 @@ fn a_clone_keeps_the_digits(server: &Server) {
         let printed = server.pipe(&["module", "dry-run", "clone"], value);
         assert_eq!(printed.err.contains("may have the last digits of another number"), warns, "{printed:?}");
     }
+}
+
+/// Each record has its own seed, so some of them have the top bit.
+fn unsigned_integers_cross_the_bindings(server: &Server) {
+    push(server, "seeds", "filter({ keep: (record, config, call) => (counter('seen'), call.seed >= 0n) })").ok();
+    server.levada(&["topic", "create", "seeded"]).ok();
+    server.pipe(&["produce", "seeded"], "1\n".repeat(64)).ok();
+    assert_eq!(server.levada(&["consume", "seeded", "--filter=module:seeds"]).ok().lines().count(), 64);
 }
 
 fn functions_have_a_body(server: &Server) {

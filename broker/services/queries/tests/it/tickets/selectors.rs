@@ -213,7 +213,7 @@ fn a_row_that_moves_to_another_customer_never_shows_its_new_values() {
         write_rows(&node).await;
         let one_side = "SELECT p.n FROM orders o JOIN parcels p ON o.id = p.id WHERE o.shop = ?";
         assert_eq!(rows_of(&lines_of(&mut run(&node, one_side).await.unwrap(), one_side).await), [json!({"n": 1})]);
-        assert_matches!(run(&node, &format!("{one_side} EMIT CHANGES")).await, Err(BearerError::Hidden(_)));
+        assert!(matches!(run(&node, &format!("{one_side} EMIT CHANGES")).await, Err(BearerError::Hidden(_))));
 
         let text = format!("{one_side} AND p.shop = ? EMIT CHANGES");
         let mut viewer = run(&node, &text).await.unwrap();
@@ -238,7 +238,7 @@ fn no_record_of_another_customer_decides_what_a_name_means() {
         ] {
             let error = node.queries.check_ticket_query(&me(), &ticket_query(text)).await.expect_err(text);
             assert!(error.to_string().contains("declare the columns of plain"), "{error}");
-            assert_matches!(run(&node, text).await, Err(BearerError::Hidden(_)), "{text}");
+            assert!(matches!(run(&node, text).await, Err(BearerError::Hidden(_))), "{text}");
         }
         assert_quiet(
             &node,

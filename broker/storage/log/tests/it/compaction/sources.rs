@@ -54,7 +54,7 @@ fn a_stopped_pass_leaves_no_files() {
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
     let stop = AtomicBool::new(false);
     stop.store(true, Ordering::Relaxed);
-    assert_matches!(plan.run(&stop), Err(CompactionError::Cancelled));
+    assert!(matches!(plan.run(&stop), Err(CompactionError::Cancelled)));
     assert_eq!(files(&disk, "cleaned"), [""; 0]);
     assert_eq!(offsets(&log, 0).len(), 100);
     compact(&mut log, 10);
@@ -66,11 +66,11 @@ fn a_full_disk_and_a_failed_sync_end_the_pass_and_not_the_log() {
     let mut log = updated(&disk);
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
     disk.set_free_bytes(0);
-    assert_matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_)));
+    assert!(matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_))));
     disk.heal();
     let plan = log.plan_compaction(Timestamp(10), Offset(100), true).expect("plans").expect("there is something");
     disk.fail_sync(true);
-    assert_matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_)));
+    assert!(matches!(plan.run(&AtomicBool::new(false)), Err(CompactionError::Storage(_))));
     disk.heal();
     assert_eq!(files(&disk, "cleaned"), [""; 0]);
     put(&mut log, "key-0", Some("more"), 10);
