@@ -18,13 +18,28 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
+        with:
+          go-version: '1.27'
+          cache: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: languages
+          create-args: gcc=16 gxx=16 nodejs=26 openjdk=25 python=3.14
+      # The runner's Maven is older, and downloads this one.
+      - run: |
+          mvn --batch-mode --quiet org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
+            -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory="$RUNNER_TEMP"
+          tar --extract --file "$RUNNER_TEMP/apache-maven-3.10.3-bin.tar.gz" --directory "$RUNNER_TEMP"
+          echo "$RUNNER_TEMP/apache-maven-3.10.3/bin" >>"$GITHUB_PATH"
       - uses: Swatinem/rust-cache@v2
         with:
           # Pull requests read the cache of the main branch.
           save-if: ${{ github.ref == 'refs/heads/main' }}
       # As root, because the script installs its tools with apt-get.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+        shell: micromamba-shell {0}
       # The cache runs as the runner's user. It would keep only parts of the tools that the scripts install, so it gets none.
       - run: |
           sudo chown --recursive "$USER" . ~/.cargo
@@ -35,7 +50,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
       - run: .ci/advisories
 
   publish:
@@ -48,7 +66,7 @@ jobs:
         machine: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.machine }}
     # The program needs the C library of this system, or a newer one.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 120
     permissions:
       contents: write
@@ -59,5 +77,11 @@ jobs:
       GIT_CONFIG_KEY_0: safe.directory
       GIT_CONFIG_VALUE_0: '*'
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
+      # Debian's packages of these are too old, and actions/setup-python has no builds for Debian.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: languages
+          create-args: nodejs=26 python=3.14
       - run: .ci/publish "$GITHUB_REF_NAME"
+        shell: micromamba-shell {0}
