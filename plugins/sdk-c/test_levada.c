@@ -13,13 +13,13 @@ static void print(levada_bytes bytes) {
   for (size_t at = 0; bytes.ptr && at < bytes.len; at++) printf("%02x", bytes.ptr[at]);
 }
 
-int main(int count, char **arguments) {
+int main(int count, char **) {
   /* Exactly as large as the input, so that the sanitizer finds a read beyond the end. */
   size_t length = 0;
   uint8_t *bytes = malloc(1 << 20);
   while (scanf("%2hhx", &bytes[length]) == 1) length++;
   bytes = realloc(bytes, length + !length);
-  if (count > 1 && arguments) {
+  if (count > 1) {
     uint8_t *text = malloc(length + !length);
     size_t text_length = 0;
     const uint8_t *rest = levada_text(bytes, bytes + length, text, &text_length);

@@ -15,7 +15,7 @@ class Test(unittest.TestCase):
         cls.folder = tempfile.TemporaryDirectory()
         cls.addClassCleanup(cls.folder.cleanup)
         cls.program = f"{cls.folder.name}/read"
-        flags = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
+        flags = ["-std=c23", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
         subprocess.run(["cc", *flags, HERE / "test_levada.c", "-o", cls.program], check=True)
 
     def run_program(self, data, *arguments):

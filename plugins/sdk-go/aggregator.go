@@ -208,7 +208,7 @@ func answerGroups(groups []byte, answer func(groupInput, *answers)) answers {
 	rest := reader(groups[24:])
 	for index := range le.Uint32(groups[4:]) {
 		hasWindow := rest.take(1)[0] == 1
-		group := groupInput{Group: Group{Key: string(rest.bytes()), Call: readCall(groups)}}
+		group := groupInput{Key: string(rest.bytes()), Call: readCall(groups)}
 		if hasWindow {
 			group.Window = &Window{rest.int64(), rest.int64()}
 		}

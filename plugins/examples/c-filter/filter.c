@@ -26,8 +26,8 @@ bool exports_levada_plugin_module_init(transform_module_string_t *config, transf
   wanted = malloc(config->len);
   while (wanted && at && (at = memchr(at, '"', (size_t)(end - at)))) {
     at = levada_text(at, end, wanted, &wanted_length);
-    at = at ? memchr(at, '"', (size_t)(end - at)) : NULL;
-    at = at ? levada_text(at, end, wanted, &wanted_length) : NULL;
+    at = at ? memchr(at, '"', (size_t)(end - at)) : nullptr;
+    at = at ? levada_text(at, end, wanted, &wanted_length) : nullptr;
   }
   transform_module_string_free(config);
   if (wanted_length > 0) return true;
@@ -59,7 +59,7 @@ bool exports_levada_plugin_transform_transform(transform_module_list_u8_t *bytes
                                                exports_levada_plugin_transform_fault_t *fault) {
   levada_batch batch;
   levada_record record;
-  transform_module_list_u32_t kept = {NULL, 0};
+  transform_module_list_u32_t kept = {};
   size_t room = 0;
   levada_open(&batch, bytes->ptr, bytes->len);
   for (uint32_t place = 0; !batch.failed && levada_next(&batch, &record); place++) {

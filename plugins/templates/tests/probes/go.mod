@@ -1,6 +1,6 @@
 module example.com/probes
 
-go 1.26.0
+go 1.27.0
 
 require levada v0.0.0
 
