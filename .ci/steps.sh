@@ -30,34 +30,30 @@ else
   done
 fi
 
-# For modules in JavaScript, Python and C, and for generated clients.
-has_node() {
-  node -e 'process.exit(Number(process.versions.node.split(".")[0] < 18))' && npm --version
-} >/dev/null 2>&1
-has_java() {
-  javac --release 17 --version && mvn --version
-} >/dev/null 2>&1
-has_python() {
-  python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 10))'
-} >/dev/null 2>&1
+# require NAME VERSION COMMAND...: fails unless the first version that the command prints is this one or a later one.
+require() {
+  local found
+  found=$("${@:3}" 2>&1) && [[ $found =~ [0-9]+(\.[0-9]+)* ]] || missing "$1 $2 or newer is needed, but \`${*:3}\` failed"
+  found=${BASH_REMATCH[0]}
+  printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet || missing "$1 $2 or newer is needed, but this system has $found"
+}
+# Debian's packages of these are too old, so the script cannot install them.
+require Node.js 26 node --version
+require npm 11 npm --version
+require Python "$(<.python-version)" python3 --version
+require Go 1.27 go version
+require JDK 25 env -u JAVA_TOOL_OPTIONS javac --version
+require Maven 3.10 env -u JAVA_TOOL_OPTIONS mvn --batch-mode --quiet --version
+require GCC 16 cc -dumpversion
+# For libFuzzer.
+require G++ 16 c++ -dumpversion
+python3 -c 'import ensurepip' || missing "Python's module venv is needed"
+
 install() {
   { apt-get update && apt-get install -y --no-install-recommends "$@"; } || missing "$* could not be installed by apt-get"
 }
-has_node || install nodejs npm
-has_node || missing "Node.js 18 with npm is needed; this system has an older one"
-has_python || install python3 python3-venv
-has_python || missing "Python 3.10 with venv is needed; this system has an older one"
-has_java || install default-jdk-headless maven
-has_java || missing "Java 17 with Maven is needed"
-# For Kafka's client in Go, and its lints. From 1.21 on, Go gets the release that a module needs by itself.
-has_go() {
-  go env GOTOOLCHAIN | grep .
-} >/dev/null 2>&1
-has_go || install golang-go
-has_go || missing "Go 1.21 is needed; this system has an older one"
-# For jemalloc and libFuzzer.
+# For jemalloc.
 command -v make >/dev/null || install make
-command -v c++ >/dev/null || install g++
 
 # Runs a command, and prints its time. `print_times` repeats that line.
 step() {
