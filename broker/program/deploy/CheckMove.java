@@ -45,7 +45,7 @@ import org.apache.kafka.connect.mirror.SourceAndTarget;
 
 /**
  * Compares both sides of a move with MirrorMaker 2: effective settings, last records and committed offsets. It uses MirrorMaker's file
- * and libraries, so it has the same topics, groups and logins. It is one file, because Java 17 runs only one file without a build.
+ * and libraries, so it has the same topics, groups and logins. It is one file, so that users can copy it and run it without a build.
  */
 public final class CheckMove {
     private static final String USAGE = """

@@ -13,10 +13,13 @@ CHECK_MOVE = HERE.parents[2] / "program/deploy/CheckMove.java"
 # Without LEVADA_SOAK, only CLIENT is tested. Kafka's tools then only set up its clusters.
 HAS_ALL_CLIENTS = bool(os.environ.get("LEVADA_SOAK"))
 CLIENT = "confluent-kafka"
+# The old releases stand for applications that nobody has updated, so their pins stay, also in old.mod and old.txt.
 RELEASES = ["newest", "old"] if HAS_ALL_CLIENTS else ["newest"]
-# The bench and the migration run Kafka's broker, in the release whose protocol Levada has.
+# The bench and the migration run Kafka's broker, in the release whose protocol Levada has, and that the published results name.
 KAFKA = {"newest": "4.4.0", "old": "3.9.1", "broker": "4.3.1"}
 KAFKAJS = {"newest": "2.2.4", "old": "1.16.0"}
+# The old clients in Python run on no later version than 3.11.
+PYTHON = {"newest": sys.executable, "old": os.environ.get("OLD_PYTHON", "python3.11")}
 GO_MODULE = {"newest": "go.mod", "old": "old.mod", "first-share": "first-share.mod"}
 # The clients of a schema registry have a folder of their own. The jar of Flink has Confluent's client and Avro.
 SCHEMA_CLIENTS = TARGET / "schemas"
@@ -56,7 +59,7 @@ def client_command(client, release):
         case "kafkajs":
             return ["env", f"NODE_PATH={folder}/node_modules", "node", HERE / "node/with-kafkajs.js"]
         case _:
-            return ["env", f"PYTHONPATH={folder}/python", sys.executable, "-Xutf8", HERE / f"python/with_{client.replace('-', '_')}.py"]
+            return ["env", f"PYTHONPATH={folder}/python", PYTHON[release], "-Xutf8", HERE / f"python/with_{client.replace('-', '_')}.py"]
 
 
 def worker_command(client: str) -> list[str | Path]:
@@ -127,7 +130,7 @@ def install_go(release, program="franz"):
 def install_python(release):
     folder = TARGET / release / "python"
     shutil.rmtree(folder, ignore_errors=True)
-    run_in("python", sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, "--requirement", f"{release}.txt")
+    run_in("python", PYTHON[release], "-m", "pip", "install", "--quiet", "--target", folder, "--requirement", f"{release}.txt")
 
 
 def install_node(release):
@@ -158,7 +161,7 @@ def install_schema_jar() -> None:
 
 
 def run_maven(goal: str, *options: str) -> None:
-    plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1"
+    plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
     maven_options = " ".join([os.environ.get("MAVEN_OPTS", ""), *QUICK_JVM])
     run_in("java", "env", f"MAVEN_OPTS={maven_options}", "mvn", "--batch-mode", "--quiet", f"{plugin}:{goal}", *options)
 

@@ -2,11 +2,10 @@
 
 import json
 import socket
-import sys
 from contextlib import ExitStack
 
 import pytest
-from install import HERE, TARGET, client_command, java_command
+from install import HERE, PYTHON, TARGET, client_command, java_command
 from processes import TIMEOUT_S, Levada, orders, run_steps, wait_for
 
 LIBRDKAFKA = client_command("confluent-kafka", "newest")
@@ -72,7 +71,7 @@ def test_a_kip_848_group_has_its_own_timeout_and_keeps_its_type(sandbox, broker)
 @pytest.mark.other_clients
 def test_a_topic_that_is_named_twice_is_not_created(sandbox, broker):
     # The other libraries do not send such a request.
-    python = ["env", f"PYTHONPATH={TARGET}/old/python", sys.executable]
+    python = ["env", f"PYTHONPATH={TARGET}/old/python", PYTHON["old"]]
     printed = sandbox.run(*python, HERE / "python/create_twice.py", broker.address)
     assert printed == ["InvalidRequestError"]
     assert broker.http("topics")["topics"] == []

@@ -1,9 +1,7 @@
 """Which batches the broker accepts, and what a producer learns of the others."""
 
-import sys
-
 import pytest
-from install import HERE, TARGET, client_command, java_command
+from install import HERE, PYTHON, TARGET, client_command, java_command
 from processes import orders
 
 pytestmark = pytest.mark.other_clients
@@ -36,7 +34,7 @@ def test_each_invalid_record_of_a_batch_gets_its_own_error(sandbox, broker):
 def test_a_kafka_client_cannot_fence_an_http_producer(sandbox, broker):
     broker.create_orders(1)
     producer_id = broker.http("producers", {"transactional_id": None})["producer_id"]
-    python = ["env", f"PYTHONPATH={TARGET}/old/python", sys.executable]
+    python = ["env", f"PYTHONPATH={TARGET}/old/python", PYTHON["old"]]
     program = [*python, HERE / "python/produce_as.py", broker.address, producer_id]
     assert sandbox.run(*program, 32767) == [UNKNOWN_PRODUCER_ID]
     assert sandbox.run(*program, 0) == ["0"]

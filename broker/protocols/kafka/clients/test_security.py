@@ -1,10 +1,9 @@
 """Clients and tools against a broker with TLS and a login. The tests share the broker, and each has its own names."""
 
-import sys
 from collections.abc import Iterator
 
 import pytest
-from install import HERE, TARGET, java_command
+from install import HERE, PYTHON, TARGET, java_command
 from processes import Sandbox, SecureLevada, run_steps, wait_for
 
 MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
@@ -29,7 +28,7 @@ def login_command(client: str, release: str) -> list[object]:
         case "kafkajs":
             return ["env", f"NODE_PATH={folder}/node_modules", "node", HERE / "node/login.js"]
         case _:
-            return ["env", f"PYTHONPATH={folder}/python", sys.executable, HERE / f"python/login_{client.replace('-', '_')}.py"]
+            return ["env", f"PYTHONPATH={folder}/python", PYTHON[release], HERE / f"python/login_{client.replace('-', '_')}.py"]
 
 
 @pytest.mark.parametrize(

@@ -9,11 +9,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import TypeVar
 
 from data import CITIES, DAYS, PART_MS, PRODUCTS, START_MS, TIMES, literal
-
-T = TypeVar("T")
 
 KINDS = ["int", "int", "int", "text", "text", "number", "bool", "time", "date"]
 LITERALS = {
@@ -214,10 +211,10 @@ class Dice:
         counts[construct] += 1
         return construct
 
-    def pick(self, options: Sequence[T]) -> T:
+    def pick[T](self, options: Sequence[T]) -> T:
         return self.random.choice(options)
 
-    def some(self, options: Sequence[T], least: int, most: int) -> list[T]:
+    def some[T](self, options: Sequence[T], least: int, most: int) -> list[T]:
         return self.random.sample(options, min(len(options), self.random.randint(least, most)))
 
     def chance(self, probability: float) -> bool:

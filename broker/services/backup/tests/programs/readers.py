@@ -41,7 +41,7 @@ def open_pyiceberg(node: Node, store: Store) -> Table:
     return table
 
 
-def open_duckdb(store: Store, folder: Path) -> "duckdb.DuckDBPyConnection":
+def open_duckdb(store: Store, folder: Path) -> duckdb.DuckDBPyConnection:
     """It downloads nothing: the extensions are from their Python packages."""
     offline = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
     connection = duckdb.connect(config={**offline, "extension_directory": str(folder / "duckdb")})

@@ -73,7 +73,7 @@ class Checker:
         for view in VIEWS:
             self._consumer(view).take()
 
-    def _consumer(self, topic: str) -> "Consumer":
+    def _consumer(self, topic: str) -> Consumer:
         if topic not in self.consumers:
             self.consumers[topic] = Consumer(self.broker, topic)
         return self.consumers[topic]

@@ -348,7 +348,7 @@ class Node:
     # The same with types in place of the columns and literals, by which a report groups differences.
     shape: str
     form: Form | None = None
-    operands: tuple["Node", ...] = ()
+    operands: tuple[Node, ...] = ()
 
     def query(self) -> str:
         """The query that shows its values. `{rows}` stands for the table."""

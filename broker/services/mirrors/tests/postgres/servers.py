@@ -14,14 +14,13 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote, urlencode
 
 import psycopg
 from processes import TIMEOUT_S
 
 Row = tuple[Any, ...]
-Found = TypeVar("Found")
 
 # The role of the mirrors. A URL must escape its password. No encoding changes the marker, so a search for it finds each copy.
 USER = "mirror"
@@ -310,7 +309,7 @@ def reserve_port(host: str) -> int:
     return port
 
 
-def until(read: Callable[[], Found | None], describe: Callable[[], object] = str) -> Found:
+def until[Found](read: Callable[[], Found | None], describe: Callable[[], object] = str) -> Found:
     """Calls `read` until its result is true, and returns that. A failure has the result of `describe`."""
     waits = pauses()
     while not (found := read()):

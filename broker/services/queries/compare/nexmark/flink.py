@@ -98,7 +98,7 @@ class Flink:
 
 
 def install_flink() -> None:
-    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
     maven = ["mvn", "--batch-mode", "--quiet", "--activate-profiles=cluster", goal, f"-DoutputDirectory={JARS}"]
     environment = {**os.environ, "MAVEN_OPTS": " ".join([os.environ.get("MAVEN_OPTS", ""), *QUICK_JVM])}
     subprocess.run(maven, cwd=HERE, env=environment, check=True, stdout=sys.stderr)

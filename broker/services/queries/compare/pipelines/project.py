@@ -157,10 +157,10 @@ class Project:
         except Invalid:
             return False
 
-    def with_node(self, node: Node) -> "Project":
+    def with_node(self, node: Node) -> Project:
         return replace(self, nodes=tuple(node if own.name == node.name else own for own in self.nodes))
 
-    def without(self, name: str) -> "Project":
+    def without(self, name: str) -> Project:
         removed = self.downstream([name])
         return replace(self, nodes=tuple(node for node in self.nodes if node.name not in removed))
 

@@ -93,7 +93,7 @@ class Kill:
 @dataclass(frozen=True)
 class Pause:
     name: str
-    meanwhile: "tuple[Step, ...]"
+    meanwhile: tuple[Step, ...]
 
 
 Step = Write | Statement | Edit | Remove | Revert | Rebuild | Age | Redrive | Kill | Pause

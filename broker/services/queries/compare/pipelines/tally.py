@@ -17,7 +17,7 @@ class Tally:
     false_alarms: Counter[str] = field(default_factory=Counter)
     covered: Counter[str] = field(default_factory=Counter)
 
-    def add(self, run: "Tally") -> None:
+    def add(self, run: Tally) -> None:
         self.checks += run.checks
         self.excused += run.excused
         self.false_alarms.update(run.false_alarms.keys())

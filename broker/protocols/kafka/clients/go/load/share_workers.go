@@ -48,7 +48,7 @@ func joinShareGroup(address, topic string, count int) (workers []worker) {
 func (w *shareWorker) prepareGroup() {
 	// With this request, Kafka creates the topic of its groups.
 	w.call(&kmsg.FindCoordinatorRequest{Version: 2, CoordinatorKey: w.group})
-	setting := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")}
+	setting := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "share.auto.offset.reset", Value: new("earliest")}
 	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: w.group}
 	resource.Configs = append(resource.Configs, setting)
 	altered := w.call(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}})
