@@ -33,7 +33,9 @@ fi
 # require NAME VERSION COMMAND...: fails unless the first version that the command prints is this one or a later one.
 require() {
   local found
-  found=$("${@:3}" 2>&1) && [[ $found =~ [0-9]+(\.[0-9]+)* ]] || missing "$1 $2 or newer is needed, but \`${*:3}\` failed"
+  if ! found=$("${@:3}" 2>&1) || [[ ! $found =~ [0-9]+(\.[0-9]+)* ]]; then
+    missing "$1 $2 or newer is needed, but \`${*:3}\` failed"
+  fi
   found=${BASH_REMATCH[0]}
   printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet || missing "$1 $2 or newer is needed, but this system has $found"
 }
