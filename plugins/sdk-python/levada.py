@@ -37,7 +37,30 @@ import traceback
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from types import ModuleType
 from typing import Any, NamedTuple, NoReturn
+
+
+def _alias_bindings() -> None:
+    """Gives each interface the name by which modules import it, which has no version. For example, componentize-py's
+    `wit.exports.levada.plugin_v0_1.assignor` becomes `wit_world.exports.assignor`."""
+    try:
+        from wit import exports, imports
+    except ImportError:
+        # A unit test.
+        return
+    world = sys.modules["wit_world"] = ModuleType("wit_world")
+    for side, package in [("exports", exports), ("imports", imports)]:
+        aliases = sys.modules[f"wit_world.{side}"] = ModuleType(f"wit_world.{side}")
+        setattr(world, side, aliases)
+        for found in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
+            if not found.ispkg:
+                name = found.name.rpartition(".")[2]
+                interface = sys.modules[f"{aliases.__name__}.{name}"] = importlib.import_module(found.name)
+                setattr(aliases, name, interface)
+
+
+_alias_bindings()
 
 try:
     from wit_world.imports import records as _host_records
@@ -75,6 +98,17 @@ def _import_hidden_modules() -> None:
 
 
 _import_hidden_modules()
+
+
+def _load_lazy_imports() -> None:
+    """Loads the modules that a `lazy import` names, also in Python's own library, while their files can still be read."""
+    tried: set[str] = set()
+    while names := sys.lazy_modules - tried:
+        tried |= names
+        for name in sorted(names):
+            # A name may be that of a module's member. If a module cannot be loaded, its first use fails, as without a build.
+            with contextlib.suppress(Exception):
+                importlib.import_module(name)
 
 
 class Unsupported(Exception):
@@ -626,8 +660,28 @@ def _in_base64(**record: Any) -> dict[str, Any]:
     return record
 
 
+@functools.cache
+def _register_exports() -> None:
+    """Tells componentize-py that the main file has a class for each interface, such as `TransformJson` for `transform-json`. That
+    file is still being imported, so the class is looked up when componentize-py creates its instance."""
+    if "wit.exports" not in sys.modules:
+        # A unit test.
+        return
+    files = [frame.f_globals["__name__"] for frame, _ in traceback.walk_stack(sys._getframe()) if frame.f_code.co_name == "<module>"]
+    main = sys.modules[files[-1]]
+
+    def create_instance(export: type) -> Any:
+        _load_lazy_imports()
+        return getattr(main, export.__name__)()
+
+    for name, interface in vars(sys.modules["wit_world.exports"]).items():
+        if isinstance(interface, ModuleType):
+            interface.guest(type(name.title().replace("_", ""), (), {"__new__": create_instance}))
+
+
 def _create_module(fields=("value",), config_schema=None, state_version=0, init=lambda config: config):
     """Creates the export `module`, and a function that runs the calls of the others. An exception becomes an error of the contract."""
+    _register_exports()
     # Only the component has the bindings, so functions import them when they run: tests work without them.
     state = []
 
