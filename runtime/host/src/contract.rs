@@ -254,9 +254,12 @@ impl From<Fault> for ModuleCallError {
     }
 }
 
+/// componentize-py leaves this import in its modules. The interface has no functions.
+pub(crate) const COMPONENTIZE_PY_TYPES: &str = "componentize-py:init/types";
+
 /// Whether modules may import this interface.
 pub(crate) fn may_import(interface: &str) -> bool {
-    interface == HOST || interface == RECORDS || interface == TYPES || interface.starts_with("wasi:")
+    [HOST, RECORDS, TYPES, COMPONENTIZE_PY_TYPES].contains(&interface) || interface.starts_with("wasi:")
 }
 
 /// Whether a component exports this interface.

@@ -5,7 +5,7 @@ use levada_extension::ModuleLoadError;
 use levada_model::limits::MODULE_BYTES_MAX;
 use wasmparser::{
     ComponentExternalKind, ComponentTypeRef, CompositeInnerType, Encoding, FunctionBody, Operator, Parser, Payload,
-    TableType, TypeRef,
+    TableType, TypeBounds, TypeRef,
 };
 
 use crate::contract;
@@ -180,7 +180,12 @@ impl Inspector {
     }
 
     fn component_import(&mut self, name: &str, ty: ComponentTypeRef) -> Result<(), ModuleLoadError> {
-        let is_allowed = matches!(ty, ComponentTypeRef::Instance(_)) && contract::may_import(name);
+        let is_allowed = match ty {
+            ComponentTypeRef::Instance(_) => contract::may_import(name),
+            // Another name for a type needs nothing from the host.
+            ComponentTypeRef::Type(TypeBounds::Eq(_)) => true,
+            _ => false,
+        };
         match self.open.len() > 1 || is_allowed {
             true => Ok(()),
             false => Err(ModuleLoadError::Import { import: name.to_owned() }),

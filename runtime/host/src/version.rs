@@ -23,6 +23,7 @@ use crate::contract::{AGGREGATOR_JSON, CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANS
 use crate::deadline::thread_cpu;
 use crate::engine::Meter;
 use crate::host::Inner;
+use crate::imports::imports_types;
 use crate::instance::{CallUsage, InstanceTemplate};
 use crate::schema::Schema;
 use crate::telemetry::CallEnd;
@@ -43,6 +44,7 @@ pub(crate) struct Version {
     /// Whether the module exports `aggregator-json`.
     has_json_aggregator: bool,
     imports_records: bool,
+    imports_types: bool,
     /// Whether it is a script whose interpreter continues after exceptions.
     continues: bool,
     record_ms: AtomicU64,
@@ -68,6 +70,7 @@ impl Version {
         let has_json_transform = exports(component, TRANSFORM_JSON);
         let has_json_aggregator = exports(component, AGGREGATOR_JSON);
         let imports_records = component.component_type().imports(component.engine()).any(|(name, _)| name == RECORDS);
+        let imports_types = imports_types(component);
         let continues = template.script.is_some() && exports(component, CONTINUE_AFTER_EXCEPTIONS);
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
@@ -80,6 +83,7 @@ impl Version {
             has_json_transform,
             has_json_aggregator,
             imports_records,
+            imports_types,
             continues,
             record_ms: limits.record_ms.into(),
             start_ms: limits.start_ms.into(),
@@ -193,6 +197,10 @@ impl ModuleVersion for Version {
 
     fn needs_records_interface(&self) -> bool {
         self.imports_records
+    }
+
+    fn needs_type_imports(&self) -> bool {
+        self.imports_types
     }
 
     fn run(&self, work: ModuleWork, caller: ModuleCaller, job: ModuleJob) -> Result<(), ModuleBusy> {

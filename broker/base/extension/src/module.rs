@@ -187,6 +187,11 @@ pub trait ModuleVersion: Send + Sync {
         false
     }
 
+    /// Whether it imports types from outside the contract, which older nodes reject.
+    fn needs_type_imports(&self) -> bool {
+        false
+    }
+
     /// Runs `job` on one of the host's threads for this kind of work, and returns at once. Each caller has few threads
     /// and a limited queue for each kind of work, and callers are served round-robin. So a job should use no more than
     /// 50 ms of CPU time ([`thread_cpu`](Self::thread_cpu)). On the thread, calls of any extension of this host run

@@ -217,6 +217,9 @@ impl ModuleChanges {
         if version.needs_records_interface() {
             image.nodes.require(Feature::ModuleRecords)?;
         }
+        if version.needs_type_imports() {
+            image.nodes.require(Feature::TypeImports)?;
+        }
         // The host has already compiled this schema within its limits.
         if let Err(older_node) = image.nodes.require(Feature::BacktrackingConfigs)
             && let Some(schema) = version.describe().config_schema.clone()

@@ -233,6 +233,10 @@ impl ModuleVersion for Version {
         self.document["imports_records"] == json!(true)
     }
 
+    fn needs_type_imports(&self) -> bool {
+        self.document["imports_types"] == json!(true)
+    }
+
     fn copy(&self) -> Arc<dyn ModuleVersion> {
         self.with_journal(Journal::default())
     }

@@ -179,6 +179,7 @@ features! {
     SinkFormats = 18, "the format of a sink";
     PackedLists = 18, "packed lists after IN";
     UncommittedLag = 18, "the lag of groups in partitions without a committed offset";
+    TypeImports = 18, "modules that import types, as those of componentize-py 0.26 do";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

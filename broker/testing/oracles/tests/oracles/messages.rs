@@ -68,7 +68,9 @@ fn oracle(api: &Api, direction: &str, version: i16, bytes: &[u8]) -> Option<Stri
             .ok()?
     };
     assert!(written.is_ok() && output == bytes, "{} {direction} {version}: {written:?} {fields}", api.name);
-    Some(fields)
+    // Kafka 4.4 has renamed this field of TxnOffsetCommit.
+    let is_renamed = key == ApiKey::TxnOffsetCommit;
+    Some(if is_renamed { fields.replace("generation_id_or_member_epoch", "generation_id") } else { fields })
 }
 
 /// The small positive numbers of a message that Rust or Java has printed, each with the name of its field.

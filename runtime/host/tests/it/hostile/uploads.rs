@@ -66,6 +66,7 @@ fn an_unknown_import_is_named() {
         r#"(import "levada:plugin/host@0.1.0" (func))"#,
         r#"(import "run" (func))"#,
         r#"(import "part" (core module))"#,
+        r#"(import "file" (type (sub resource)))"#,
     ] {
         let refusal = refusal(wat::parse_str(format!("(component {import})")).expect("a component"));
         assert_matches!(refusal, ModuleLoadError::Import { .. }, "{import}: {refusal}");
@@ -80,6 +81,31 @@ fn an_unknown_import_is_named() {
         let refusal = refusal(wat::parse_str(text).expect("a component"));
         assert_matches!(refusal, ModuleLoadError::Import { .. }, "{refusal}");
     }
+}
+
+#[test]
+fn the_types_of_componentize_py_may_be_imported_but_no_function() {
+    let refusal_with = |function: &str| {
+        let text = format!(
+            r#"(component
+                (import "componentize-py:init/types" (instance $types
+                    (type $record (record (field "count" u32))) (export "symbols" (type (eq $record))) {function}))
+                (alias export $types "symbols" (type $symbols)) (import "symbols" (type (eq $symbols)))
+                (instance $none) (export "levada:plugin/module@0.1.0" (instance $none))
+                (export "levada:plugin/transform@0.1.0" (instance $none)))"#
+        );
+        refusal(wat::parse_str(text).expect("a component"))
+    };
+    // The exports are checked after the imports are linked.
+    assert_matches!(refusal_with(""), ModuleLoadError::MissingExport { .. } | ModuleLoadError::Signature { .. });
+    assert_matches!(refusal_with(r#"(export "open" (func))"#), ModuleLoadError::Import { .. });
+}
+
+#[test]
+fn an_instruction_that_earlier_releases_cannot_compile_is_rejected() {
+    let wide = Guest::transform("(i64.mul_wide_u (i64.const 1) (i64.const 2)) drop drop");
+    let refusal = refusal(wide.build()).to_string();
+    assert!(refusal.contains("wide arithmetic"), "{refusal}");
 }
 
 #[test]

@@ -342,3 +342,17 @@ fn the_new_contract_the_assignor_of_a_group_and_the_deletion_of_a_version_wait_f
         assert!(format!("{set:?}").contains("OlderNode"), "{set:?}");
     });
 }
+
+#[test]
+fn a_module_that_imports_types_waits_for_all_nodes() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(2, |node, options| {
+            options.cluster.feature_level = Feature::TypeImports.level() - u32::from(node == 1);
+            options.modules = Some(Arc::new(HostHandle::default()));
+        });
+        let cluster = cluster.await;
+        let newer = module(&["assignor"], json!({ "imports_types": true }));
+        let uploaded = cluster.node(2).put_module(&me(), &named("m"), newer, false).await;
+        assert_matches!(uploaded, Err(ModuleError::OlderNode(_)));
+    });
+}

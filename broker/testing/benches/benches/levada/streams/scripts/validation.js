@@ -1,5 +1,5 @@
 // A bundle of about 100 KB, which throws on the orders below `least`.
-// Its packages keep their major versions, because the published results measure this bundle.
+// ua-parser-js stays at version 1, because later ones are under the AGPL.
 
 import { transform } from 'levada';
 import geohash from 'ngeohash';
