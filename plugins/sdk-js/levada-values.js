@@ -72,7 +72,7 @@ function binaryPart(reason, bytes) {
     throw new Error(reason);
   }
   function get(_, name) {
-    if (name === 'toJSON' && writing === 'state') return () => ({ [BINARY]: [bytes ? base64(bytes) : null, LARGE] });
+    if (name === 'toJSON' && writing === 'state') return () => ({ [BINARY]: [bytes ? bytes.toBase64() : null, LARGE] });
     return (name === 'bytes' && bytes) || fail();
   }
   const part = new Proxy({}, { get, ownKeys: fail });
@@ -580,7 +580,7 @@ function valueMember(name, part) {
 function partMember(partName, name, part) {
   if (!name.endsWith('Bytes')) return `"${name}":${textJson(part, `.${name}`)}`;
   if (!(part instanceof Uint8Array)) throw new Misfit(part, 'expected a Uint8Array', `.${name}`);
-  return `"${partName}_base64":"${base64(part)}"`;
+  return `"${partName}_base64":"${part.toBase64()}"`;
 }
 
 function otherMember(name, part, input) {
@@ -604,7 +604,7 @@ function headerJson(header, index) {
   if (!isArray(header) || header.length !== 2) throw new Misfit(header, 'expected [name, value]', path);
   const name = textJson(header[0], `${path}[0]`);
   const bytes = binaryParts.get(header[1]);
-  if (bytes) return `[${name},{"base64":"${base64(bytes)}"}]`;
+  if (bytes) return `[${name},{"base64":"${bytes.toBase64()}"}]`;
   return `[${name},${header[1] === null ? null : textJson(header[1], `${path}[1]`)}]`;
 }
 
@@ -625,8 +625,4 @@ function millisecondsOf(time, name) {
   const whole = name === 'timer' ? Math.ceil(number) : number;
   if (isSafeInteger(whole)) return whole;
   throw new Misfit(time, 'expected a valid Date, or whole milliseconds since 1970', `.${name}`);
-}
-
-export function base64(bytes) {
-  return bytes.toBase64();
 }

@@ -5,7 +5,7 @@
 
 import { failure } from '../../sdk-js/levada.js';
 import { warn } from '../../sdk-js/levada-parts.js';
-import { base64, checkedText, Misfit, Reason, resultJson, Written, within } from '../../sdk-js/levada-values.js';
+import { checkedText, Misfit, Reason, resultJson, Written, within } from '../../sdk-js/levada-values.js';
 import { evaluate } from './syntax.js';
 
 /**
@@ -122,7 +122,7 @@ function innerType(type, name) {
 function inType(value, type) {
   if (typeof value === 'string') return type === 'JSON' ? value : checkedText(value, '');
   if (typeof value !== 'object' || value === null || type === 'JSON') return value;
-  if (value instanceof Uint8Array && type === 'BYTES') return base64(value);
+  if (value instanceof Uint8Array && type === 'BYTES') return value.toBase64();
   if (value instanceof Date) return inTimeType(value, type);
   if (typeof type === 'string') return value;
   const isList = Array.isArray(value) || (ArrayBuffer.isView(value) && type.item !== undefined);

@@ -83,7 +83,7 @@ pub(crate) fn to_image(
         _ => old.and_then(|old| old.old_secret.clone()),
     };
     let webhook = WebhookImage {
-        owner: old.filter(|old| old.url.expose() == url.as_str()).map_or(owner, |old| old.owner.clone()),
+        owner: old.filter(|old| has_url(old, &url)).map_or(owner, |old| old.owner.clone()),
         topic,
         url: Secret::new(url.to_string()),
         concurrency,
@@ -157,6 +157,11 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
     } else {
         Ok(url)
     }
+}
+
+/// Parses the stored URL again, because earlier releases percent-encoded fewer characters.
+fn has_url(webhook: &WebhookImage, url: &Url) -> bool {
+    Url::parse(webhook.url.expose()).is_ok_and(|stored| stored == *url)
 }
 
 /// The scheme, the host and the port of a URL, which messages may show.
@@ -242,7 +247,7 @@ fn headers(document: &PutWebhook, old: Option<&WebhookImage>) -> Result<BTreeMap
 
 fn stores_other_responses(document: &PutWebhook, old: &WebhookImage) -> bool {
     let Some(topic) = &document.reply_topic else { return false };
-    let is_same_url = parse_url(&document.url).is_ok_and(|url| url.as_str() == old.url.expose());
+    let is_same_url = parse_url(&document.url).is_ok_and(|url| has_url(old, &url));
     !is_same_url
         || old.replies.as_ref().is_none_or(|replies| {
             replies.topic.as_str() != topic

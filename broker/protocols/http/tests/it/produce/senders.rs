@@ -86,9 +86,11 @@ async fn if_a_dead_letter_cannot_be_stored_no_record_is() {
 async fn forms_and_envelopes_are_opened_on_request() {
     let harness = Harness::start(|_| {}).await;
     let form = "From=%2B15550100&Body=tea+%26+cake&a=1&a=&a=x=y&flag";
-    let cases: [(&str, &str, &[&str]); 5] = [
+    let cases: [(&str, &str, &[&str]); 6] = [
         ("format=form", form, &[r#"{"Body":"tea & cake","From":"+15550100","a":["1","","x=y"],"flag":""}"#]),
         ("format=form&encoding=windows-1252", "name=Zo%EB", &[r#"{"name":"Zoë"}"#]),
+        // Some versions of serde_json reserve this key.
+        ("format=form", "$serde_json::private::RawValue=1", &[r#"{"$serde_json::private::RawValue":"1"}"#]),
         ("values_pointer=/batch", r#"{"batch":[{"n":1.50}, [2]]}"#, &[r#"{"n":1.50}"#, "[2]"]),
         ("values_pointer=/batch", r#"{"batch":[]}"#, &[]),
         ("values_pointer=/a/*/b/*", r#"{"a":[{"b":[1,2]},{"b":null},{"b":[3]}]}"#, &["1", "2", "3"]),
