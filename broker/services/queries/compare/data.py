@@ -146,20 +146,19 @@ STREAMS = [ORDERS, PAYMENTS, CLICKS]
 TABLES = [CITY_TABLE, CUSTOMER_TABLE, PRODUCT_TABLE]
 SOURCES = TABLES + STREAMS
 
-# The records of each source, by its name.
-Part = dict[str, list[Json]]
+RecordsBySource = dict[str, list[Json]]
 
 
-def random_parts(random: Random) -> list[Part]:
-    parts: list[Part] = []
+def random_parts(random: Random) -> list[RecordsBySource]:
+    parts: list[RecordsBySource] = []
     for number in range(PARTS):
         tables = {table.name: table_records(random, table, number) for table in TABLES if number == 0 or table is not CITY_TABLE}
         parts.append(tables | {stream.name: stream_records(random, stream, number) for stream in STREAMS})
     return parts
 
 
-def echo_of(part: Part) -> Part:
-    echo: Part = {stream.name: [] for stream in STREAMS}
+def echo_of(part: RecordsBySource) -> RecordsBySource:
+    echo: RecordsBySource = {stream.name: [] for stream in STREAMS}
     for name, records in echo.items():
         for record in part[name]:
             time = record["timestamp"] + ECHO_DELAY_MS
@@ -178,12 +177,12 @@ def declare_sources(broker: Broker) -> None:
             broker.sql(f"CREATE STREAM {source.name} ({', '.join(columns)}) WITH (TIMESTAMP='ts')")
 
 
-def write_part(broker: Broker, part: Part) -> None:
+def write_part(broker: Broker, part: RecordsBySource) -> None:
     for name, records in part.items():
         broker.write(name, records)
 
 
-def load_duckdb(parts: list[Part]) -> duckdb.DuckDBPyConnection:
+def load_duckdb(parts: list[RecordsBySource]) -> duckdb.DuckDBPyConnection:
     database = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
     database.execute("SET TimeZone = 'UTC'")
     for source in SOURCES:
