@@ -65,7 +65,7 @@ impl OverPlan {
     /// Checks the `rank` of a document.
     ///
     /// # Errors
-    /// With a span in the text of the wrong field.
+    /// When a field is invalid. The error's span refers to the text of that field.
     pub fn of_rank(rank: &ProcessorRank) -> Result<Self, SqlError> {
         if !(1..=SQL_TOP_ROWS_MAX).contains(&u64::from(rank.limit)) {
             return Err(invalid(format!("invalid limit {}: expected 1 to {SQL_TOP_ROWS_MAX}", rank.limit)));
@@ -81,7 +81,7 @@ impl OverPlan {
     /// Checks the `over` of a document.
     ///
     /// # Errors
-    /// With a span in the text of the wrong field.
+    /// When a field is invalid. The error's span refers to the text of that field.
     pub fn of_over(over: &ProcessorOver) -> Result<Self, SqlError> {
         let plan = Self::of_texts(&over.input, &over.calls)?;
         if plan.order.first().is_none_or(|(_, order)| order.is_descending) {

@@ -41,7 +41,7 @@ pub(crate) struct Progress {
     pub(crate) fan_out: Option<Box<FanOut>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) merge: Option<Box<SessionMerge>>,
-    /// For a sorted stateful module: records before this time may be earlier than one that it has got without sorting.
+    /// For a sorted stateful module: a record before this time may be older than one that the module received unsorted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sorted_from: Option<i64>,
     /// A bounded operator has no changelog.

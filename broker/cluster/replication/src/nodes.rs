@@ -144,7 +144,7 @@ impl Nodes {
     /// Checks that all members know a feature that a request needs.
     ///
     /// # Errors
-    /// With the first member that does not know it.
+    /// When a member does not know the feature. The error names the first such member.
     pub fn require(&self, feature: Feature) -> Result<(), OlderNode> {
         match self.members().find(|(_, node)| !node.details.feature_level.has(feature)) {
             Some((node, _)) => Err(OlderNode { node, feature: Some(feature) }),

@@ -103,7 +103,7 @@ impl AggregatePlan {
     /// `subtract`.
     ///
     /// # Errors
-    /// With a span in the text of the wrong field.
+    /// When a field is invalid. The error's span refers to the text of that field.
     pub fn of_document(sql: &SqlAggregate, is_windowed: bool) -> Result<Self, SqlError> {
         static PLANS: Interner<String, Plan> = Interner::empty();
         let mut needs = Needs::default();

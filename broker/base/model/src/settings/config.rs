@@ -124,7 +124,7 @@ pub enum Compression {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicModule {
     pub module: ModuleRef,
-    /// Its config as JSON text, an object.
+    /// The module's config: the text of a JSON object.
     pub config: String,
 }
 
@@ -595,7 +595,7 @@ impl TopicConfig {
 
     /// The setting whose default an operator can choose.
     pub const RETENTION: &str = "retention.ms";
-    /// Its value in a topic that does not store one.
+    /// The value of `retention.ms` in a topic that does not store one.
     pub const RETENTION_MS_DEFAULT: i64 = 2 * WEEK_MS;
 
     /// The values in use if `set` is set and all other settings have their defaults.

@@ -70,7 +70,7 @@ impl Engine {
     /// Waits until this node has all changes of the metadata that were complete at the call.
     ///
     /// # Errors
-    /// Without a quorum. The message says what is missing.
+    /// When there is no quorum. The message says what is missing.
     #[boxed]
     pub async fn confirm_metadata(&self) -> Result<(), ClusterError> {
         self.parts.context.catch_up().await
@@ -84,7 +84,7 @@ impl Engine {
     /// Checks that this [ready](Self::ready) node has caught up since its start, so that another node may stop.
     ///
     /// # Errors
-    /// With what it waits for.
+    /// When the node has not caught up. The error says what the node waits for.
     pub fn check_in_sync(&self) -> Result<(), NotInSync> {
         self.parts.membership.check_in_sync()
     }
@@ -190,7 +190,7 @@ impl Engine {
     /// The last rebalance and all partitions that move, as this node knows them.
     ///
     /// # Errors
-    /// Without the permission.
+    /// When the caller lacks the permission.
     #[boxed]
     pub async fn describe_rebalance(&self, who: &Principal) -> Result<RebalanceDescription, AdminError> {
         self.authorize(who, Operation::Describe, Resource::Cluster)?;

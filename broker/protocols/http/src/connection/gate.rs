@@ -159,7 +159,7 @@ impl Gate {
     /// Adds the principal to a request that may pass. The request of an open route gets none.
     ///
     /// # Errors
-    /// Why it may not.
+    /// When the request may not pass.
     pub(super) async fn admit(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
         let Some(engine) = self.state.engine().ok().filter(|engine| engine.access().accepts_jwts()) else {
             return self.admit_now(parts, client, id);

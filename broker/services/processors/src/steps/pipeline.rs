@@ -126,7 +126,7 @@ impl Pipeline {
     /// all older rules.
     ///
     /// # Errors
-    /// Why one cannot be used now.
+    /// When a module cannot be used now.
     pub(crate) async fn versions(
         &self,
         engine: &EngineHandle,

@@ -48,7 +48,7 @@ const ERASE_STEP_BYTES: u64 = 256 << 10;
 /// What a journal needs of the program around it.
 pub trait JournalHost: Send + Sync {
     /// Durably gives the data directory a format that programs without a journal reject. Returns false if that failed.
-    /// It is called when the file exists, and before its first entry.
+    /// The journal calls this method after its file exists, and before it writes the first entry.
     fn raise_format(&self) -> bool;
     /// A number that no client can guess.
     fn random(&self) -> u64;

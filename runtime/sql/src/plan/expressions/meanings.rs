@@ -66,7 +66,7 @@ pub(in crate::plan) enum Meaning {
     /// A length of time whose unit is not known, or is neither of these.
     OtherUnit,
     /// A difference of `JSON` values or of `BIGINT`s, which are times only if the query uses the result as an interval.
-    /// It has the texts of the subtractions of `JSON`, because these need a cast for times in text.
+    /// The list has the SQL of each `JSON` subtraction, because times that are strings need a cast there.
     Difference(#[serde(skip)] Vec<Arc<str>>),
     /// A column of an inner query that is a `DECIMAL` only because of a literal with a point. It matters only for
     /// `ratios`.

@@ -137,7 +137,7 @@ impl QueryLines {
     /// Starts a query that changes nothing.
     ///
     /// # Errors
-    /// Why it does not start.
+    /// When the query cannot start.
     pub(in crate::routes) async fn start(
         queries: &Arc<QueryService>,
         who: &Principal,
