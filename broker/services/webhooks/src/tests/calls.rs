@@ -4,17 +4,18 @@ use std::assert_matches;
 use std::io;
 use std::num::NonZeroU64;
 
-use levada_access::{AccessChange, Grant, Pattern, Quota, Subject};
+use levada_access::{AccessChange, Grant, Pattern, Quota, Secret, Subject};
 use levada_engine::QueueError;
 use levada_fake_host::module;
 use levada_harness::{modules, request, simulate};
 use levada_metadata::Command;
 use levada_model::limits::WEBHOOKS_MAX;
-use levada_model::{Operation, ResourceKind};
+use levada_model::{Operation, ResourceKind, Timestamp};
 use levada_processors::ProcessorError;
 use tracing::Level;
 
 use super::*;
+use crate::document::to_image;
 
 /// All that a webhook with the module `m` needs. The first is needed only for changes.
 const NEEDED: [(Operation, ResourceKind, &str); 4] = [
@@ -297,4 +298,16 @@ fn records_that_wait_for_a_step_do_not_call_its_module_after_the_webhook_has_cha
             assert_eq!(node.host.0.calls.lock().len(), 1, "{ending}");
         });
     }
+}
+
+#[test]
+fn a_url_that_an_earlier_release_encoded_differently_keeps_its_owner() {
+    let url = "https://a.example/a^b";
+    let document = serde_json::from_value(json!({ "url": url })).expect("a document");
+    let (mut old, encoded) =
+        to_image(&document, None, (Principal::named("ada"), name("in")), Timestamp(0)).expect("it is valid");
+    assert_eq!(encoded.as_str(), "https://a.example/a%5Eb");
+    old.url = Secret::new(url.to_owned());
+    let (new, _) = to_image(&document, Some(&old), (me(), name("in")), Timestamp(0)).expect("it is valid");
+    assert_eq!(new.owner, Principal::named("ada"));
 }

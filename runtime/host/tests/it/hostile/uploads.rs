@@ -3,6 +3,11 @@
 use std::assert_matches;
 
 use levada_extension::ModuleLoadError;
+use wasm_encoder::{
+    ComponentImportSection, ComponentSection, ComponentTypeRef, ComponentTypeSection, PrimitiveValType, TypeBounds,
+};
+use wasmparser::Validator;
+use wit_component::ComponentEncoder;
 
 use super::guest::{Guest, embed, with_schema};
 use crate::support::Bench;
@@ -99,6 +104,23 @@ fn the_types_of_componentize_py_may_be_imported_but_no_function() {
     // The exports are checked after the imports are linked.
     assert_matches!(refusal_with(""), ModuleLoadError::MissingExport { .. } | ModuleLoadError::Signature { .. });
     assert_matches!(refusal_with(r#"(export "open" (func))"#), ModuleLoadError::Import { .. });
+}
+
+#[test]
+fn only_a_module_that_imports_a_type_needs_the_feature() {
+    let core = Guest::new().build();
+    let mut component =
+        ComponentEncoder::default().module(&core).and_then(|encoder| encoder.encode()).expect("a component");
+    let bench = Bench::new();
+    assert!(!bench.compile(&component).expect("it loads").needs_type_imports());
+
+    let next_type = Validator::new().validate_all(&component).expect("it is valid").as_ref().component_type_count();
+    let mut types = ComponentTypeSection::new();
+    types.defined_type().record([("count", PrimitiveValType::U32)]);
+    types.append_to_component(&mut component);
+    let mut imports = ComponentImportSection::new();
+    imports.import("symbols", ComponentTypeRef::Type(TypeBounds::Eq(next_type))).append_to_component(&mut component);
+    assert!(bench.compile(&component).expect("it loads").needs_type_imports());
 }
 
 #[test]
