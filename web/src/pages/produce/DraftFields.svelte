@@ -4,7 +4,7 @@
   import Field from '../../components/Field.svelte';
   import Icon from '../../components/Icon.svelte';
   import CodeEditor from '../../components/CodeEditor.svelte';
-  import { checkValue, type Draft, type Part } from './draft';
+  import { checkValue, type Draft, type DraftPart } from './draft';
 
   let { draft = $bindable(), error }: { draft: Draft; error?: ApiError } = $props();
 
@@ -15,7 +15,7 @@
     ['null', 'Tombstone'],
   ] as const;
 
-  function describeSchema({ decoded }: Part): string | undefined {
+  function describeSchema({ decoded }: DraftPart): string | undefined {
     return (
       decoded &&
       `Unchanged, it keeps its stored bytes. If you change it, it is encoded with schema ${decoded.schemaId}.`

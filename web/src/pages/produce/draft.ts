@@ -15,7 +15,7 @@ import {
 /** `optional` is text, but null if it is empty. */
 export type Encoding = 'json' | 'optional' | 'text' | 'base64' | 'null';
 
-export interface Part {
+export interface DraftPart {
   encoding: Encoding;
   text: string;
   /** Of a copied key or value that has a schema: the text and the bytes as they were read. */
@@ -23,9 +23,9 @@ export interface Part {
 }
 
 export interface Draft {
-  key: Part;
-  value: Part;
-  headers: { name: string; value: Part }[];
+  key: DraftPart;
+  value: DraftPart;
+  headers: { name: string; value: DraftPart }[];
   partition: number | null;
   /** Whether placeholders are replaced. */
   templated: boolean;
@@ -111,14 +111,14 @@ function encodeRecord(draft: Draft, recordNumber: number): string {
   return `{${members.join(',')}}`;
 }
 
-function keyMembers(part: Part, key: Payload): string[] {
+function keyMembers(part: DraftPart, key: Payload): string[] {
   if (key === null) return [];
   if (typeof key !== 'string') return [member('key_base64', key.base64)];
   if (key === part.decoded?.text) return [member('key_base64', part.decoded.base64)];
   return [member('key', key), ...schemaMembers('key', part)];
 }
 
-function valueMembers(part: Part, value: Payload): string[] {
+function valueMembers(part: DraftPart, value: Payload): string[] {
   if (value === null) return ['"value":null'];
   if (typeof value !== 'string') return [member('value_base64', value.base64)];
   if (value === part.decoded?.text) return [member('value_base64', part.decoded.base64)];
@@ -126,7 +126,7 @@ function valueMembers(part: Part, value: Payload): string[] {
   return [text, ...schemaMembers('value', part)];
 }
 
-function schemaMembers(name: RecordPart, { decoded }: Part): string[] {
+function schemaMembers(name: RecordPart, { decoded }: DraftPart): string[] {
   if (!decoded) return [];
   const id = member(`${name}_schema_id`, decoded.schemaId);
   return decoded.message ? [id, member(`${name}_message`, decoded.message)] : [id];
@@ -136,24 +136,24 @@ function member(name: string, value: string | number): string {
   return `"${name}":${JSON.stringify(value)}`;
 }
 
-function isChanged({ decoded }: Part, payload: Payload): boolean {
+function isChanged({ decoded }: DraftPart, payload: Payload): boolean {
   return decoded !== undefined && payload !== decoded.text;
 }
 
-function withSchema(part: Part, record: StoredRecord, name: RecordPart): Part {
+function withSchema(part: DraftPart, record: StoredRecord, name: RecordPart): DraftPart {
   const schemaId = record[`${name}_schema_id`];
   const base64 = record[`${name}_base64`];
   if (schemaId === undefined || base64 === undefined) return part;
   return { ...part, decoded: { text: part.text, base64, schemaId, message: record[`${name}_message`] } };
 }
 
-function payloadOf({ encoding, text }: Part, number?: number): Payload {
+function payloadOf({ encoding, text }: DraftPart, number?: number): Payload {
   if (encoding === 'null' || (encoding === 'optional' && !text)) return null;
   if (encoding === 'base64') return { base64: text };
   return number === undefined ? text : fillTemplate(text, number);
 }
 
-function partOf(payload: Payload): Part {
+function partOf(payload: Payload): DraftPart {
   return {
     encoding: payload === null ? 'null' : typeof payload === 'string' ? 'text' : 'base64',
     text: textOf(payload),

@@ -17,7 +17,7 @@ export const FORMATS = {
 export type Format = keyof typeof FORMATS;
 
 /** Whole lines of a file. */
-export interface Part {
+export interface FilePart {
   text: string;
   /** From 1. Empty lines also count. */
   firstLine: number;
@@ -53,7 +53,7 @@ export async function* readParts(
   format: Format,
   encoding?: string,
   partCharacters = PART_CHARACTERS,
-): AsyncGenerator<Part> {
+): AsyncGenerator<FilePart> {
   // Inside of a JSON value, a line break has a bracket that opens, a comma or a colon before it, or the reverse after it.
   const cut = format === 'text' || format === 'records' ? /\n/g : /[^\s,:[{]\s*\n(?=[^\S\n]*[^\s,:\]}])/g;
   let text = '';

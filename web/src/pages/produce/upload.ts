@@ -5,7 +5,7 @@ import type { operations } from '../../../generated/schema';
 import { formatCount } from '../../format';
 import { readText } from '../../records/file';
 import { randomUuid } from './draft';
-import { canCut, readParts, shiftLines, withoutLines, type Format, type Part } from './parts';
+import { canCut, readParts, shiftLines, withoutLines, type FilePart, type Format } from './parts';
 
 type Query = NonNullable<operations['produce_values']['parameters']['query']>;
 
@@ -108,7 +108,7 @@ async function postValues({ topic, format, options }: Upload, body: Blob | strin
   }
 }
 
-async function sendRecords(topic: string, { text, firstLine }: Part, tally: Tally) {
+async function sendRecords(topic: string, { text, firstLine }: FilePart, tally: Tally) {
   const params = { path: { topic }, query: { results: 'refused' as const } };
   const response = await unwrap(
     api.POST('/v1/topics/{topic}/records', {
