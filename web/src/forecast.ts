@@ -5,7 +5,10 @@ import { formatSpan } from './format';
 
 export type Forecasted = Pick<Schemas['GroupDescription'], 'catch_up_ms' | 'loss_in_ms' | 'forecast'>;
 
-/** Every reader that has stopped loses records some day. Only an earlier loss than this becomes the title of a page. */
+/**
+ * A loss that is forecast within this time becomes the title of a page. Every stopped reader loses records
+ * some day, so a later loss does not.
+ */
 const URGENT_MS = 24 * 3_600_000;
 
 export function describeForecast({ catch_up_ms, loss_in_ms, forecast }: Forecasted): string {

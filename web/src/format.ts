@@ -15,22 +15,22 @@ export function formatCount(count: number): string {
   return INTEGER.format(count);
 }
 
-/** A measured number: "0.25", "1.2", "1,130". */
+/** Formats a measured number: "0.25", "1.2", "1,130". */
 export function formatRate(rate: number): string {
   return (Math.abs(rate) < 10 ? SHORT : INTEGER).format(rate);
 }
 
-/** "1 record", "1,200 records". */
+/** Formats a count with its noun: "1 record", "1,200 records". */
 export function plural(count: number, noun: string, nouns = `${noun}s`): string {
   return `${formatCount(count)} ${count === 1 ? noun : nouns}`;
 }
 
-/** "read, write and alter". */
+/** Joins words as a list: "read, write and alter". */
 export function formatList(words: string[]): string {
   return LIST.format(words);
 }
 
-/** "a, b, c and 12 more". */
+/** Joins names as a list, and shortens a long one: "a, b, c and 12 more". */
 export function formatSome(names: string[]): string {
   return formatList(
     names.length > 4 ? [...names.slice(0, 3), `${formatCount(names.length - 3)} more`] : names,
@@ -42,7 +42,7 @@ export function formatBytes(bytes: number): string {
   return `${formatRate(bytes / 1024 ** power)} ${BYTE_UNITS[power]}`;
 }
 
-/** The two largest units: "4 min 12 s", "7 d", "1.8 ms". */
+/** Formats a duration in its two largest units: "4 min 12 s", "7 d", "1.8 ms". */
 export function formatDuration(ms: number): string {
   const [large, small] = TIME_UNITS.filter(([, size]) => ms >= size);
   if (!large) return `${formatRate(ms)} ms`;
@@ -51,7 +51,7 @@ export function formatDuration(ms: number): string {
   return small && rest >= small[1] ? `${first} ${Math.floor(rest / small[1])} ${small[0]}` : first;
 }
 
-/** The largest unit: "4 min". */
+/** Formats a duration in its largest unit: "4 min". */
 export function formatSpan(ms: number): string {
   return formatDuration(ms).split(' ', 2).join(' ');
 }
@@ -61,31 +61,31 @@ export function formatAgo(time: number, now: number): string {
   return age < 2000 ? 'just now' : `${formatSpan(age)} ago`;
 }
 
-/** "14:32:07" in the browser's time zone. */
+/** Formats a time as "14:32:07" in the browser's time zone. */
 export function formatClock(time: number): string {
   const date = new Date(time);
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map(twoDigits).join(':');
 }
 
-/** "2026-12-17" in the browser's time zone. */
+/** Formats a time as "2026-12-17" in the browser's time zone. */
 export function formatDate(time: number): string {
   const date = new Date(time);
   return [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(twoDigits).join('-');
 }
 
-/** A time beyond the range of `Date` stays a number. */
+/** Formats a time as local date and time of day. A time beyond the range of `Date` stays a number. */
 export function formatDateTime(time: number): string {
   if (Number.isNaN(new Date(time).getTime())) return String(time);
   return `${formatDate(time)} ${formatClock(time)}`;
 }
 
-/** UTC with milliseconds. A time beyond the range of `Date` stays a number. */
+/** Formats a time in UTC with milliseconds. A time beyond the range of `Date` stays a number. */
 export function formatUtc(time: number): string {
   const date = new Date(time);
   return Number.isNaN(date.getTime()) ? String(time) : date.toISOString();
 }
 
-/** One word of a POSIX shell, in which nothing is expanded. */
+/** Quotes a string as one word of a POSIX shell, in which nothing is expanded. */
 export function quoteForShell(text: string): string {
   return `'${text.replaceAll("'", `'\\''`)}'`;
 }

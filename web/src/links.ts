@@ -2,7 +2,9 @@
 
 export type Query = Record<string, string | number | undefined>;
 
-/** `href('topics', 'orders', { tab: 'settings' })` is `/ui/topics/orders?tab=settings`. */
+/**
+ * The address of a page: `href('topics', 'orders', { tab: 'settings' })` is `/ui/topics/orders?tab=settings`.
+ */
 export function href(section: string, name?: string, query: Query = {}): string {
   const path = section ? `/ui/${section}${name === undefined ? '' : `/${encodeURIComponent(name)}`}` : '/';
   const search = new URLSearchParams();
@@ -18,17 +20,17 @@ export function recordHref(topic: string, partition: number, offset: number): st
   return href('topics', topic, { offset: position, record: position });
 }
 
-/** The schema with this id, among those of a topic's keys or values. */
+/** The link to the schema with this id, among the key or value schemas of a topic. */
 export function schemaHref(topic: string, part: 'key' | 'value', id: number): string {
   return href('topics', topic, { tab: 'schemas', part: part === 'key' ? part : undefined, schema: id });
 }
 
-/** A page of the manual, by its path in the repository. */
+/** The link to a page of the manual, given its path in the repository. */
 export function manualHref(page: string): string {
   return href('manual', undefined, { page }).replaceAll('%2F', '/');
 }
 
-/** The page of a module that is named as `NAME` or `NAME@VERSION`. */
+/** The link to a module that is named as `NAME` or `NAME@VERSION`. */
 export function moduleHref(reference: string): string {
   const [name, version] = reference.split('@');
   return href('modules', name, { version });

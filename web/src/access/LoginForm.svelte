@@ -6,7 +6,7 @@
   import { session } from '../state/session.svelte';
 
   interface Props {
-    /** Only the operator token helps: the broker has no principals. */
+    /** Whether only the operator token can log in, because the broker has no principals. */
     operator?: boolean;
     onlogin?: () => void;
   }

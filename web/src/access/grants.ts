@@ -1,4 +1,5 @@
-// What grants allow, and how they read as sentences. The broker decides; this only keeps a page from asking in vain.
+// What grants allow, and how they read as sentences. The broker enforces them; these checks only keep a page
+// from sending requests that would be denied.
 
 import type { Schemas } from '../api/client';
 import { groupBy } from '../collections';

@@ -24,14 +24,20 @@ export function formatLimit(quota: QuotaName, limit: number): string {
   return (countsBytes(quota) ? formatBytes(limit) : formatCount(limit)) + QUOTAS[quota].unit;
 }
 
-/** The text of an input. Unlike `formatLimit` it is exact, so saving a form does not change the other limits. */
+/**
+ * Formats a limit for an input field. Unlike `formatLimit` it is exact, so saving a form does not change the
+ * other limits.
+ */
 export function writeLimit(limit: number | null | undefined, isBytes: boolean): string {
   if (!limit || !isBytes) return String(limit ?? '');
   const power = BYTE_UNITS.findLastIndex((_, index) => limit % 1024 ** index === 0);
   return `${limit / 1024 ** power} ${BYTE_UNITS[power]}`;
 }
 
-/** Reads "200" or "1.5 MiB". An empty text is `null`: no limit. An invalid one is `undefined`. */
+/**
+ * Parses a limit such as "200" or "1.5 MiB". Returns `null` (no limit) for an empty string, and `undefined`
+ * for an invalid one.
+ */
 export function parseLimit(text: string, isBytes: boolean): number | null | undefined {
   if (!text.trim()) return null;
   const [, number, unit] = /^(\d+(?:\.\d+)?) *([a-z]*)$/i.exec(text.trim()) ?? [];

@@ -1,4 +1,5 @@
-// One page of the lists of tokens, principals, grants and quotas. These lists can be too long to read whole.
+// Reads the lists of tokens, principals, grants and quotas one page at a time. They can be too long to read
+// whole.
 
 import { api, unwrap } from './client';
 

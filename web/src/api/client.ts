@@ -22,7 +22,7 @@ export class ApiError extends Error {
     return new ApiError(error instanceof Error ? error.message : String(error));
   }
 
-  /** Whether a permission is missing. The message names it. */
+  /** Whether the request failed for lack of a permission. The message names the permission. */
   get isDenied(): boolean {
     return this.problem?.code === 'denied';
   }
@@ -60,7 +60,10 @@ function isRegistryError(value: unknown): value is Schemas['ConfluentError'] {
   return typeof value === 'object' && value !== null && 'error_code' in value && 'message' in value;
 }
 
-/** The routes of the schema registry have Confluent's errors. This has the fields of a problem by which pages decide. */
+/**
+ * Converts an error of the schema registry, whose routes use Confluent's format, to the fields of a problem
+ * that pages branch on.
+ */
 function toProblem({ message }: Schemas['ConfluentError'], status: number) {
   const code = status === 403 ? 'denied' : undefined;
   return { code, detail: message, status, retryable: status === 429 || status >= 500 };

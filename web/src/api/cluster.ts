@@ -17,7 +17,7 @@ export function findBrokenLinks({ broken_links: links = [] }: Pick<Cluster, 'bro
   }));
 }
 
-/** The nodes whose disk is in this state, each with a title and a reason. */
+/** The nodes whose disk is in the given state, each with a title and a reason. */
 export function findDisks({ nodes }: Cluster, state: 'low' | 'critical') {
   return nodes.flatMap(({ id, disk }) => {
     if (disk?.state !== state) return [];
@@ -29,12 +29,15 @@ export function findDisks({ nodes }: Cluster, state: 'low' | 'critical') {
   });
 }
 
-/** Such as "2 h behind". It is rounded to seconds, because the measurement has a small error. */
+/**
+ * Formats a clock skew, such as "2 h behind". It rounds to seconds, because the measurement has a small
+ * error.
+ */
 export function formatSkew({ ahead_ms }: Schemas['ClockSkew']): string {
   return `${formatDuration(Math.round(Math.abs(ahead_ms) / 1000) * 1000)} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
 }
 
-/** The nodes whose clock is far from those of the voters, each with a title and a reason. */
+/** The nodes whose clock is skewed against those of the voters, each with a title and a reason. */
 export function findClocks({ nodes }: { nodes: Pick<Schemas['Node'], 'id' | 'clock_skew'>[] }) {
   return nodes.flatMap(({ id, clock_skew: skew }) => {
     if (!skew) return [];

@@ -28,7 +28,7 @@ export async function listMirrors() {
   return (await unwrap(api.GET('/v1/mirrors'))).mirrors;
 }
 
-/** The queues have no partitions here. */
+/** Lists all queues, without the details of their partitions. */
 export async function listQueues(signal?: AbortSignal) {
   return (await readPages((page) => unwrap(api.GET('/v1/queues', { ...page, signal })))).flatMap(
     (page) => page.queues,
@@ -36,8 +36,8 @@ export async function listQueues(signal?: AbortSignal) {
 }
 
 /**
- * For pages about other things, which must also work while a node is down: the list of queues waits for every
- * coordinator, and then fails. This list is empty instead.
+ * Lists the queues, or none if the request fails or times out. Pages about other things use it to keep
+ * working while a node is down, when the list of queues waits for every coordinator and then fails.
  */
 export function listQueuesOrNone(): Promise<Queue[]> {
   return listQueues(AbortSignal.timeout(QUEUES_WAIT_MS)).catch(() => []);

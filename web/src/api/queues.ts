@@ -5,14 +5,16 @@ import type { Queue } from './lists';
 
 /** Each check is a request, so only the webhooks with the highest lag are checked. */
 const CHECKED_WEBHOOKS_MAX = 10;
-/** So many failures in a row are worth a look. */
+/** The number of consecutive failures from which a webhook is reported as failing. */
 const FAILURES_MIN = 5;
 
 export function readQueue(queue: string) {
   return unwrap(api.GET('/v1/queues/{queue}', { params: { path: { queue } } }));
 }
 
-/** Adds the failures of a webhook as the reason why its queue waits, where the broker names no backoff. */
+/**
+ * Reports the failures of a webhook as the reason why its queue waits, unless the broker reports a backoff.
+ */
 export function addWebhookFailures(queues: Queue[]): Promise<Queue[]> {
   const checked = queues
     .filter(({ has_webhook, lag, waiting }) => has_webhook && lag > 0 && !waiting)

@@ -36,7 +36,7 @@ export class RecentRecords {
     this.#limit = limit;
   }
 
-  /** Returns no records while the topic does not exist. */
+  /** Returns the newest records, or none while the topic does not exist. */
   async read(): Promise<StoredRecord[]> {
     const topic = await ifFound(readTopic(this.#topic));
     if (!topic) return [];

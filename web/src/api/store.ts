@@ -1,4 +1,4 @@
-// The object store, and how the bytes of partitions are divided between it and the disks.
+// The state of object storage, and how the bytes of partitions are divided between it and local disks.
 
 import { sum } from '../collections';
 import { api, unwrap, type Schemas } from './client';
@@ -7,7 +7,10 @@ import { countBytes } from './topics';
 export type Store = Schemas['Store'];
 export type Usage = Pick<Schemas['StoreTotals'], 'local_bytes' | 'store_bytes' | 'pending_bytes'>;
 
-/** Each description makes a call of the store, and a cloud charges for calls. */
+/**
+ * The polling interval for the state of object storage. Each poll calls object storage, and cloud providers
+ * charge for calls.
+ */
 export const STORE_POLL_MS = 10_000;
 
 const FAULTS: Partial<Record<Store['state'], string>> = {
@@ -29,7 +32,10 @@ export function usageOf(partitions: Schemas['Partition'][]): Usage {
   };
 }
 
-/** The bytes of all records, each counted once. Those that are uploaded and still on disk are in both sums. */
+/**
+ * The bytes of all records, each counted once. Records that are uploaded and still on disk are in both
+ * `local_bytes` and `store_bytes`.
+ */
 export function totalBytes({ local_bytes, store_bytes, pending_bytes }: Usage): number {
   return Math.max(local_bytes, store_bytes + pending_bytes);
 }
@@ -38,12 +44,12 @@ export function hasTier({ partitions }: Schemas['Topic']): boolean {
   return partitions.some(({ tier }) => tier);
 }
 
-/** What is wrong with the store, as a title. */
+/** What is wrong with object storage, as a title. */
 export function faultOf({ state }: Store): string | undefined {
   return FAULTS[state];
 }
 
-/** Whether the store takes no writes of this cluster at all. */
+/** Whether object storage accepts no writes at all from this cluster. */
 export function isStopped({ state }: Store): boolean {
   return state === 'unavailable' || state === 'taken-over';
 }

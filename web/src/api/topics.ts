@@ -13,10 +13,13 @@ export function readTopic(topic: string): Promise<Topic> {
   return unwrap(api.GET('/v1/topics/{topic}', { params: { path: { topic } } }));
 }
 
-/** The most topics of one summary. */
+/** The maximum number of topics in one summary. */
 export const SUMMARY_TOPICS_MAX = 1000;
 
-/** The sums of the matching topics, and the first of them. A page that polls uses this, and not the whole list. */
+/**
+ * Reads the totals of the matching topics, and the first of those topics. A page that polls uses this instead
+ * of the whole list.
+ */
 export function summarizeTopics(
   query: operations['describe_all_topics']['parameters']['query'],
 ): Promise<Schemas['TopicSummary']> {
@@ -40,14 +43,17 @@ export async function listReaders(topic?: string): Promise<Reader[]> {
   return [...queues.flatMap(readersOf).filter((reader) => !topic || reader.topic === topic), ...readers];
 }
 
-/** One reader for each topic of a queue. The list has only the sum of their lags. */
+/**
+ * Returns one reader for each topic of a queue. The list of queues has only the total lag over all its
+ * topics.
+ */
 function readersOf({ name, topics, lag: lagOfAll }: Queue): Reader[] {
   const lag = topics.length === 1 ? lagOfAll : null;
   const absent = { members: null, since: null, filter: null, node: null };
   return topics.map((topic) => ({ kind: 'queue', topic, name, lag, ...absent }));
 }
 
-/** Stored offsets. Compacted records and transaction markers also count. */
+/** Counts the stored offsets, including those of compacted records and transaction markers. */
 export function countOffsets(partitions: Schemas['Partition'][]): number {
   return partitions.reduce(
     (sum, partition) => sum + partition.high_watermark - partition.log_start_offset,

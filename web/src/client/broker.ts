@@ -1,11 +1,12 @@
-// What readers and writers of levada.js share: the broker's address, the wait before a retry, and calls of the page.
+// What the readers and writers of levada.js share: the broker's address, the retry backoff, and calls to the
+// page's callbacks.
 
 import type { BrokerOptions, Problem } from './types/levada';
 
 const RETRY_MS_MIN = 250;
 export const RETRY_MS_MAX = 5000;
 
-/** The URL of a path below `/v1/`. It throws a `TypeError` if `url` is no address. */
+/** The URL of a path below `/v1/`. Throws a `TypeError` if `url` is not a valid address. */
 export function addressOf({ url = '/' }: BrokerOptions, path: string): string {
   try {
     const broker = new URL(url, globalThis.location?.href);
@@ -15,7 +16,10 @@ export function addressOf({ url = '/' }: BrokerOptions, path: string): string {
   }
 }
 
-/** An error in a function of the page stays uncaught, but does not stop the work for others. */
+/**
+ * Calls a callback of the page. An error that it throws is reported as uncaught, but does not interrupt the
+ * caller.
+ */
 export function callPage(call: () => unknown): void {
   try {
     call();
@@ -26,7 +30,10 @@ export function callPage(call: () => unknown): void {
   }
 }
 
-/** The random part spreads the clients of a restarted broker over time. */
+/**
+ * The delay before a retry: exponential backoff with jitter, which spreads the clients of a restarted broker
+ * over time.
+ */
 export function backoffMs(failures: number): number {
   return Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** failures) * (0.5 + Math.random() / 2);
 }

@@ -4,14 +4,17 @@ import { addressOf, backoffMs, callPage, noBroker } from './broker';
 import { Socket, type Frame, type Member } from './socket';
 import type { ConnectionOptions, Problem } from './types/levada';
 
-/** What differs between topics and queries. */
+/** The behaviour that differs between a subscription to topics and a subscription to a query. */
 export interface Reader {
-  /** The text of the `subscribe` frame. It throws if the options are not JSON. */
+  /** Returns the text of the `subscribe` frame. Throws if the options cannot be serialized as JSON. */
   request(id: number, knowsVersions: boolean): string;
   handle(frame: Frame): void;
   /** Whether a new `request` can avoid a problem that a retry cannot. */
   canStartAgain?(problem: Problem): boolean;
-  /** Handles a problem that is about one of its own frames, and leaves the subscription alive. False for all others. */
+  /**
+   * Handles a problem that concerns one of the reader's own frames and leaves the subscription alive. Returns
+   * false for any other problem.
+   */
   handleRejection?(problem: Problem): boolean;
 }
 
@@ -22,7 +25,7 @@ export class Channel implements Member {
   readonly #socket?: Socket;
   #isClosed = false;
   #hasBegun = false;
-  /** Whether the ticket is older than this subscription, so that it may lack what the page has come to need. */
+  /** Whether the ticket predates this subscription, and so may lack a permission that the page now needs. */
   #hasOlderTicket = false;
   /** The state of the socket at the last `subscribe`. */
   #requested = { renewals: 0, knowsVersions: true };
@@ -64,14 +67,14 @@ export class Channel implements Member {
     this.#socket?.send({ ...frame, id: this.id });
   }
 
-  /** The broker no longer has the subscription. */
+  /** Forgets the subscription's id and pending retry, once the broker no longer has the subscription. */
   forget(): void {
     this.id = undefined;
     this.#hasBegun = false;
     clearTimeout(this.#retry);
   }
 
-  /** The broker has accepted the subscription. */
+  /** Grants the initial credit and notifies the page, once the broker has accepted the subscription. */
   begin(): void {
     if (this.#hasBegun || this.#isClosed) return;
     this.#hasBegun = true;
@@ -80,7 +83,7 @@ export class Channel implements Member {
     callPage(() => this.#options.onConnection?.(true));
   }
 
-  /** The subscription works, so the next backoff is the shortest. */
+  /** Resets the backoff to its minimum, once the subscription works. */
   resetBackoff(): void {
     this.#failures = 0;
     this.#socket?.resetBackoff();

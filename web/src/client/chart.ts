@@ -14,7 +14,7 @@ import type { ChartOptions } from './types/chart';
 const ROWS_MAX = 20_000;
 const WARNINGS_MAX = 5;
 
-/** All charts of a page share it, so that a key has one colour. */
+/** The palette that all charts of a page share, so that a key has the same colour in each. */
 const palette = new Palette();
 
 export function chart(element: Element, options: ChartOptions): Chart {
@@ -117,7 +117,10 @@ export class Chart implements Api.Chart {
   }
 }
 
-/** The holder of a ticket learns the fields of a topic without declared columns only from its own rows. */
+/**
+ * Adds the undeclared fields of a row to the columns. For a topic without declared columns, the bearer of a
+ * ticket learns the fields only from its own rows.
+ */
 function withColumnsOf(row: Row = {}, columns: Column[]): Column[] {
   const others = Object.keys(row).filter((name) => !columns.some((column) => column.name === name));
   return [...columns, ...others.map((name) => ({ name, type: 'JSON', key: false }))];

@@ -4,11 +4,14 @@ import type { components } from '../../generated/schema';
 
 type SqlLine = components['schemas']['SqlLine'];
 
-/** JavaScript keeps each number with up to 15 digits. */
+/** Matches numbers that may be rounded. JavaScript preserves every number of up to 15 digits. */
 const MANY_DIGITS = /[\d.]{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
-/** A warning for each column with a rounded number. `lines` are those of the frame with this text. */
+/**
+ * Returns a warning for each column with a rounded number. `text` is a frame, and `lines` are its parsed
+ * lines.
+ */
 export function warningsOfRounding(text: string, lines: SqlLine[]): string[] {
   if (!MANY_DIGITS.test(text)) return [];
   const marked = text.replace(STRING_OR_NUMBER, (token) => (isRounded(token) ? 'null' : token));
@@ -31,7 +34,7 @@ function isRounded(token: string): boolean {
   return !token.startsWith('"') && digitsOf(token) !== digitsOf(String(Number(token)));
 }
 
-/** Without the sign, the point, the exponent, and the zeros at both ends. */
+/** The significant digits of a number: no sign, decimal point, exponent, or leading and trailing zeros. */
 function digitsOf(number: string): string {
   return number.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '');
 }

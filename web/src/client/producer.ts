@@ -1,11 +1,15 @@
-// Writes records from a page over HTTP. One batch is under way at a time, so that the records keep their order.
+// Writes records from a page over HTTP. One batch is in flight at a time, so that the records keep their
+// order.
 
 import { addressOf, backoffMs, noBroker } from './broker';
 import { LOGGED_OUT, REJECTIONS_MAX, Tickets } from './tickets';
 import type * as Api from './types/levada';
 import type { Problem, ProduceOptions } from './types/levada';
 
-/** A browser finishes requests after their page has closed, if all of them together have at most 64 KiB. */
+/**
+ * The size limit of a batch. A browser finishes requests after their page has closed only if they total at
+ * most 64 KiB.
+ */
 const BATCH_BYTES = 30_000;
 const WAITING_MAX = 10_000;
 const REQUEST_MS_MAX = 30_000;
@@ -40,7 +44,7 @@ export class Producer implements Api.Producer {
   readonly #options: ProduceOptions;
   readonly #address: string;
   readonly #tickets: Tickets;
-  /** The JSON texts of the records that no request has tried yet. */
+  /** The records that no request has tried yet, as JSON text. */
   #waiting: string[] = [];
   #linger?: ReturnType<typeof setTimeout>;
   #draining?: Promise<void>;
@@ -48,9 +52,12 @@ export class Producer implements Api.Producer {
   #parts: string[][] = [];
   /** The request that waits for its retry. */
   #failed?: Attempt;
-  /** A page that closes runs no timer and gets no response. The browser may show the page again later. */
+  /**
+   * Whether the page is closing, when it runs no timers and gets no responses. The browser may show the page
+   * again later.
+   */
   #isPageClosing = false;
-  /** After this time, no batch is tried again. `close` sets it. */
+  /** The time after which no batch is retried. `close` sets it. */
   #givesUpAt = Infinity;
   readonly #closed = new AbortController();
 
@@ -110,7 +117,10 @@ export class Producer implements Api.Producer {
     return this.#waiting.splice(0, end < 0 ? Infinity : Math.max(end, 1));
   }
 
-  /** The broker skips invalid records. If it stores none, or a proxy rejects the size, the halves are tried separately. */
+  /**
+   * Sends a batch, of which the broker skips the invalid records. If the broker stores none, or a proxy
+   * rejects the size, the two halves are tried separately.
+   */
   async #store(batch: string[]) {
     const answer = await this.#postUntilAnswered(bodyOf(batch));
     if (Array.isArray(answer)) return this.#handleSkipped(batch, answer);
@@ -153,7 +163,7 @@ export class Producer implements Api.Producer {
     return UNANSWERED;
   }
 
-  /** Returns nothing if the broker has not answered. */
+  /** Sends one request. Returns `undefined` if the broker has not answered. */
   async #post(
     { body, idempotencyKey }: Attempt,
     ticket?: string,
@@ -182,7 +192,10 @@ export class Producer implements Api.Producer {
     }
   }
 
-  /** The problem for a response that is not the broker's, but that of a proxy or of the page's own server. */
+  /**
+   * The problem to report for a response that comes from a proxy or the page's own server instead of the
+   * broker.
+   */
   #fromOther({ status }: Response): Problem {
     if (status !== 413) return noBroker(this.#address);
     return {
@@ -205,7 +218,10 @@ export class Producer implements Api.Producer {
     void this.flush();
   }
 
-  /** A beacon has no idempotency key, so it takes only records that no request can have stored. */
+  /**
+   * Sends the untried records as beacons. A beacon has no idempotency key, so it takes only records that no
+   * request can have stored.
+   */
   #sendBeacons() {
     const ticket = this.#tickets.current;
     if (this.#tickets.isNeeded && !ticket) return;

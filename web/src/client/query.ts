@@ -9,12 +9,15 @@ import type * as Api from './types/levada';
 import type { Change, Header, Problem, QueryOptions, QueryState, Row } from './types/levada';
 
 const WARNINGS_MAX = 20;
-/** The problems of a query whose source is missing. */
+/** The problem codes of a query whose source is missing. */
 const MISSING_NAME = ['invalid-sql', 'topic-not-found'];
-/** So long the queries of one `sync` wait for each other. Then one without a connection no longer freezes the others. */
+/**
+ * How long the queries of one `sync` wait for each other. After that, a disconnected query no longer freezes
+ * the others.
+ */
 const HOLD_MS_MAX = 5000;
 
-/** The method of `Query` that only this module may call. */
+/** The key of a `Query` method that only this module may call. */
 const SYNC_TOGETHER = Symbol();
 
 export function query<R = Row>(options: QueryOptions<R>): Query<R> {
@@ -35,26 +38,29 @@ export class Query<R = Row> implements Api.Query<R> {
   readonly #rows: Rows<R>;
   readonly #listeners = new Set<{ notify: (state: QueryState<R>) => void }>();
   readonly #syncs = new Syncs();
-  /** While it has any, the page sees no change. Each is a call of the function `sync`. */
+  /**
+   * One hold for each running call of the function `sync`. While the query has a hold, the page sees no
+   * change.
+   */
   readonly #holds = new Set<symbol>();
   /** The warnings about rounded numbers. They stay until the parameters change, because no version repeats them. */
   readonly #rounding = new Set<string>();
   #options: QueryOptions<R>;
   #state: QueryState<R> = { rows: [], warnings: [], isLoading: true, isFresh: false, isOld: false, ageMs: 0 };
   #published = this.#state;
-  /** The state that the listeners have. */
+  /** The state that the listeners were last notified of. */
   #notified = this.#state;
   /** The changes for the next call of `onRows`, if one is due. */
   #unseen?: Change<R>[];
   #channel?: Channel;
-  /** Why it does not run. Only `closed` also lasts with other parameters. */
+  /** Why the query is not running. Only `closed` persists when the parameters change. */
   #end?: 'closed' | 'failed' | 'complete';
-  /** The last line `columns`. The page may still have the rows of an earlier one. */
+  /** The last `columns` line. The page may still have the rows of an earlier one. */
   #columns?: SqlLine;
   #header?: Header;
   #cursor?: string;
   #missingName?: string;
-  /** How far the present subscription has come. */
+  /** How far the current subscription has progressed. */
   #progress: 'requested' | 'planned' | 'has-rows' = 'requested';
 
   static async [SYNC_TOGETHER](queries: Query<unknown>[], written: Promise<unknown>): Promise<void> {
@@ -70,7 +76,10 @@ export class Query<R = Row> implements Api.Query<R> {
     }
   }
 
-  /** Each function of the page finds the new state in all the queries. */
+  /**
+   * Releases a hold and publishes the state of the queries. Every callback of the page sees the new state in
+   * all of them.
+   */
   static #release(queries: Query<unknown>[], hold?: symbol) {
     for (const query of queries) {
       if (hold) query.#holds.delete(hold);
@@ -96,7 +105,7 @@ export class Query<R = Row> implements Api.Query<R> {
     return this.#rows.isCut;
   }
 
-  /** The error for which it waits, if its last request has lacked a source. */
+  /** The error message if the query is waiting because its last request named a missing source. */
   get missingName(): string | undefined {
     return this.#missingName;
   }
@@ -223,7 +232,10 @@ export class Query<R = Row> implements Api.Query<R> {
     });
   }
 
-  /** The cursor of a named query does not fit a ticket with other parameters. The new result then replaces the rows. */
+  /**
+   * Whether a new request can avoid the problem. For example, the cursor of a named query does not fit a
+   * ticket with other parameters. The new result then replaces the rows.
+   */
   #canStartAgain({ code, detail }: Problem): boolean {
     this.#missingName = undefined;
     if (code === 'query-changed') {
@@ -247,7 +259,10 @@ export class Query<R = Row> implements Api.Query<R> {
     return true;
   }
 
-  /** A node of an earlier release knows neither the frame `sync` nor its field. */
+  /**
+   * Handles the rejection of a `sync` frame by a node of an earlier release, which knows neither the frame
+   * nor its field.
+   */
   #handleRejection({ detail }: Problem): boolean {
     if (!/^\/(number|type): unknown/.test(detail)) return false;
     this.#syncs.reject(OLDER_BROKER);
@@ -337,7 +352,10 @@ export class Query<R = Row> implements Api.Query<R> {
     }
   }
 
-  /** Whether the page may have the changes up to this line. It never gets a part of a version or table, or a row twice. */
+  /**
+   * Whether the changes up to this line may be published. The page never gets a partial version or table, or
+   * a row twice.
+   */
   #completes({ type }: SqlLine, next?: SqlLine): boolean {
     if (type === 'end' || type === 'caught_up') return true;
     if (!this.#columns?.push || this.#columns.live) return false;
@@ -361,7 +379,7 @@ export class Query<R = Row> implements Api.Query<R> {
     this.#publish();
   }
 
-  /** The state keeps its object while nothing changes. */
+  /** Updates the state. The state object keeps its identity if nothing changes. */
   #set(changes: Partial<QueryState<R>>) {
     const names = Object.keys(changes) as (keyof QueryState)[];
     if (names.some((name) => changes[name] !== this.#state[name]))

@@ -8,10 +8,10 @@ type Limits = Pick<QueryOptions, 'keep' | 'rowsMax'>;
 export class Rows<R> {
   readonly #limits: Limits;
   #header: Header = {};
-  /** By their key or their number. */
+  /** The rows, by key or by row number. */
   #rows = new Map<string | number, R>();
   #next = 0;
-  /** A new connection sends them again. */
+  /** The changes that are not applied yet. A new connection sends them again. */
   #pending: Change<R>[] = [];
   #isReplacing = true;
   #hasDropped = false;
@@ -33,7 +33,10 @@ export class Rows<R> {
     return this.#hasDropped || this.#rows.size > (this.#limits.rowsMax ?? Infinity);
   }
 
-  /** A live query keeps the rows beyond `rowsMax` too, because a later version can move them up. */
+  /**
+   * Returns at most `rowsMax` rows. A live query also keeps the rows beyond that limit, because a later
+   * version can move them up.
+   */
   list(): R[] {
     return [...this.#rows.values()].slice(0, this.#limits.rowsMax);
   }
@@ -74,7 +77,10 @@ export class Rows<R> {
     return [...deleted.map((key) => ({ key, row: null })), ...changes];
   }
 
-  /** A result that is not yet complete needs no more memory than a complete one. */
+  /**
+   * Limits the pending changes to `rowsMax`, so that an incomplete result needs no more memory than a
+   * complete one.
+   */
   limitPending(): void {
     const excess = this.#pending.length - (this.#limits.rowsMax ?? Infinity);
     if (excess <= 0 || !this.#isReplacing || this.#header.live) return;
@@ -82,7 +88,10 @@ export class Rows<R> {
     this.#hasDropped = true;
   }
 
-  /** An unchanged row keeps its object. Its key can change: with a new connection, or with its place in a top. */
+  /**
+   * Reuses the object of each unchanged row. The row's key can still change: with a new connection, or with
+   * its rank in a top-N.
+   */
   #reuseObjects(changes: Change<R>[], replaced: R[]) {
     const overwritten = changes.flatMap(({ key }) => (key === undefined ? [] : (this.#rows.get(key) ?? [])));
     const leaving = groupBy([...new Set([...replaced, ...overwritten])].reverse(), textOf);
@@ -95,7 +104,9 @@ export class Rows<R> {
   }
 }
 
-/** Undefined if the page has added something to the row that JSON cannot have. */
+/**
+ * The JSON text of a row; `undefined` if the page has added something to the row that cannot be serialized.
+ */
 function textOf(row: unknown): string | undefined {
   try {
     return JSON.stringify(row);

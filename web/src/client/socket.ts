@@ -1,5 +1,5 @@
-// The WebSocket that all subscriptions with the same `url` and `ticket` share: its login, and a new socket when one is
-// lost. The protocol is in broker/docs/reference/websocket.md.
+// The WebSocket that all subscriptions with the same `url` and `ticket` share: its authentication, and
+// reconnecting when it is lost. The protocol is in broker/docs/reference/websocket.md.
 
 import type { components } from '../../generated/schema';
 import { backoffMs, noBroker, RETRY_MS_MAX } from './broker';
@@ -26,31 +26,42 @@ export type Frame = { id?: number | null } & (
 
 /** What a socket needs of a subscription. None of these methods throws. */
 export interface Member {
-  /** Set while the broker has the subscription. */
+  /** The id of the subscription, set while the broker has it. */
   readonly id?: number;
-  /** The socket has opened. */
+  /** Called when the socket has opened. */
   subscribe(): void;
   receive(frame: Frame): void;
-  /** The socket is lost, and opens again later. */
+  /** Called when the socket is lost. It opens again later. */
   interrupt(): void;
   end(problem: Problem): void;
 }
 
-/** The broker allows twice as many, and counts those that are still ending. */
+/**
+ * The maximum number of subscriptions on one socket. The broker allows twice as many, but also counts those
+ * that are still ending.
+ */
 const MEMBERS_MAX = 50;
-/** After so many sockets in a row that did not open although the server responds, the cause is taken to last. */
+/**
+ * After this many consecutive sockets fail to open although the server responds, the failure counts as
+ * permanent.
+ */
 const REFUSALS_MAX = 5;
 const REFUSED =
   'the server responds, but no WebSocket opens. A proxy must pass the headers Upgrade and Connection, and Host with its ' +
   "port; if it changes Host, set --public-url. See 'Behind a proxy' in the manual's page on security";
 const PING_MS = 20_000;
-/** A page that replaces its only query keeps the socket and the ticket. After a longer time, it may have another login. */
+/**
+ * How long an unused socket stays open, so that a page that replaces its only query keeps the socket and the
+ * ticket. After a longer time, another user may have logged in.
+ */
 const LINGER_MS = 1000;
 
 export class Socket {
   static readonly #inUse = new Set<Socket>();
 
-  /** False after a node of an earlier release has rejected the field `versions`. */
+  /**
+   * Whether the broker knows the field `versions`. False after a node of an earlier release has rejected it.
+   */
   knowsVersions = true;
   readonly tickets: Tickets;
   readonly #address: string;
@@ -80,7 +91,7 @@ export class Socket {
     return socket;
   }
 
-  /** It releases the tickets at its end. */
+  /** The socket takes ownership of `tickets`, and releases them when it ends. */
   private constructor(address: string, tickets: Tickets) {
     this.#address = address;
     this.tickets = tickets;
@@ -93,12 +104,15 @@ export class Socket {
     return this.#isOpen;
   }
 
-  /** How often an open connection has got another ticket. */
+  /** How often the ticket of an open connection has been renewed. */
   get renewals(): number {
     return this.#renewals;
   }
 
-  /** No id is used twice, so the late frames of an ended subscription reach no other. */
+  /**
+   * Returns a new subscription id. No id is reused, so the late frames of an ended subscription cannot reach
+   * another one.
+   */
   takeId(): number {
     return this.#nextId++;
   }
@@ -107,7 +121,9 @@ export class Socket {
     if (this.#isOpen) this.#socket?.send(typeof frame === 'string' ? frame : JSON.stringify(frame));
   }
 
-  /** After an error, the page's next subscription gets a new ticket. */
+  /**
+   * Removes a subscription from the socket. After an error, the page's next subscription gets a new ticket.
+   */
   leave(member: Member, cause: 'closed' | 'error'): void {
     this.#members.delete(member);
     if (this.#members.size > 0) return;
@@ -116,12 +132,15 @@ export class Socket {
     else this.#retire();
   }
 
-  /** A subscription works, so the next backoff is the shortest. */
+  /** Resets the backoff to its minimum, once a subscription works. */
   resetBackoff(): void {
     this.#failures = 0;
   }
 
-  /** If the page gives no new ticket, the connection continues until its ticket expires. */
+  /**
+   * Authenticates the connection with a new ticket. If the page provides none, the connection continues until
+   * its ticket expires.
+   */
   async renewTicket(): Promise<void> {
     const closes = this.#closes;
     const renewals = this.#renewals;
@@ -171,7 +190,10 @@ export class Socket {
     this.#socket = socket;
   }
 
-  /** A browser hides why a socket did not open. The same request without the upgrade gets the same problem. */
+  /**
+   * Finds out why the socket did not open, which browsers hide. The same request without the upgrade gets the
+   * same problem.
+   */
   async #explainRejection(isTicketNew: boolean) {
     const closes = this.#closes;
     const headers: HeadersInit = this.#ticket ? { authorization: `Bearer ${this.#ticket}` } : {};
@@ -199,7 +221,10 @@ export class Socket {
     else if (frame.type === 'expiring' && this.tickets.isRenewable) void this.renewTicket();
   }
 
-  /** A browser does not notice a dead network by itself, and it hides the pings of the server. */
+  /**
+   * Restarts the timer that detects a silent connection. A browser does not notice a dead network by itself,
+   * and it hides the server's pings.
+   */
   #watchSilence() {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {

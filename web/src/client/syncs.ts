@@ -18,9 +18,12 @@ interface Call {
 export class Syncs {
   #calls: Call[] = [];
   #last = 0;
-  /** The last call before the present subscription. Its first version has all earlier writes. */
+  /**
+   * The number of the last call before the current subscription. The subscription's first version includes
+   * all earlier writes.
+   */
   #beforeStart = 0;
-  /** The number in the frame that has no response yet. */
+  /** The number in the `sync` frame that awaits its response. */
   #sent?: number;
 
   get isWaiting(): boolean {
@@ -31,13 +34,13 @@ export class Syncs {
     return new Promise((resolve, reject) => this.#calls.push({ number: ++this.#last, resolve, reject }));
   }
 
-  /** The broker gets a new subscription. */
+  /** Called when a new subscription is sent to the broker. */
   restart(): void {
     this.#beforeStart = this.#last;
     this.#sent = undefined;
   }
 
-  /** The number of the next frame, if a call needs one now. */
+  /** Returns the number for the next `sync` frame, if a call needs a frame now. */
   takeNumber(): number | undefined {
     if (this.#sent !== undefined || !this.isWaiting || this.#last === this.#beforeStart) return undefined;
     return (this.#sent = this.#last);

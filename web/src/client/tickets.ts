@@ -3,7 +3,10 @@
 import { addressOf } from './broker';
 import type { BrokerOptions, Problem } from './types/levada';
 
-/** The page's function can return an expired ticket from a cache. So only the second new ticket with a 401 is final. */
+/**
+ * The number of new tickets that must get a 401 before the failure is final. The page's function can return
+ * an expired ticket from a cache, so one is not enough.
+ */
 export const REJECTIONS_MAX = 2;
 export const LOGGED_OUT: Problem = {
   status: 401,
@@ -12,10 +15,13 @@ export const LOGGED_OUT: Problem = {
   retryable: false,
 };
 const TICKET = /^lvt_[\w.-]+$/;
-/** A clock that is wrong must not make the page ask for tickets in a loop. */
+/** The minimum time between renewals, so that clock skew cannot make the page ask for tickets in a loop. */
 const RENEWAL_MS_MIN = 10_000;
 
-/** Null if the user has logged out. Undefined if the page's function has failed, and may work later. */
+/**
+ * The result of asking the page for a ticket: `null` if the user has logged out, and `undefined` if the
+ * page's function has failed but may work later.
+ */
 type Answer = string | null | undefined;
 
 export class Tickets {
@@ -28,7 +34,10 @@ export class Tickets {
   #asking?: Promise<Answer>;
   #renewal?: ReturnType<typeof setTimeout>;
 
-  /** Each call needs a `release`. No ticket outlives its last user, because the page may have another login by then. */
+  /**
+   * Returns the shared tickets for these options. Each call needs a `release`. No ticket outlives its last
+   * reader or writer, because another user may have logged in by then.
+   */
   static acquire(options: BrokerOptions, role: 'reader' | 'writer'): Tickets {
     const broker = addressOf(options, '');
     const tickets =
@@ -49,7 +58,7 @@ export class Tickets {
     if (typeof source === 'string' && TICKET.test(source)) this.#current = source;
   }
 
-  /** False if the page uses its cookie, or no login. */
+  /** Whether requests need a ticket. False if the page uses its cookie, or no authentication. */
   get isNeeded(): boolean {
     return Boolean(this.#source);
   }
@@ -68,7 +77,7 @@ export class Tickets {
     if (this.#users.writer + this.#users.reader === 0) Tickets.#inUse.delete(this);
   }
 
-  /** Asks the page only if there is no ticket but the `old` one. */
+  /** Returns the current ticket. It asks the page only if there is no ticket, or only the `old` one. */
   async get(old?: string): Promise<Answer> {
     if (this.#current && this.#current !== old) return this.#current;
     return (this.#asking ??= this.#ask().then((answer) => {
@@ -80,7 +89,7 @@ export class Tickets {
     }));
   }
 
-  /** The broker has rejected this ticket. */
+  /** Forgets a ticket that the broker has rejected. */
   discard(ticket: string | undefined): void {
     if (this.#current === ticket) this.#current = undefined;
   }
@@ -99,7 +108,10 @@ export class Tickets {
     }
   }
 
-  /** A page that closes has no time to ask, so a writer always needs a valid ticket. The broker reminds a reader. */
+  /**
+   * Schedules the renewal of a writer's ticket, which must always be valid because a closing page has no time
+   * to ask. A reader needs no timer: the broker reminds it.
+   */
   #planRenewal() {
     clearTimeout(this.#renewal);
     if (this.#users.writer === 0 || !this.isRenewable) return;

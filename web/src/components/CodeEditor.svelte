@@ -7,16 +7,16 @@
 
   interface Props {
     value: string;
-    /** For screen readers. */
+    /** The name of the editor for screen readers. */
     label: string;
     rows?: number;
-    /** It is shown below the editor. */
+    /** An error message to show below the editor. */
     error?: string;
     /** Loads a language other than JSON. */
     language?: () => Promise<Extension>;
-    /** The wrong part of the text. */
+    /** The range of the text to mark as wrong. */
     marked?: { from: number; to: number };
-    /** The wrong line, from 1. Unlike `marked`, it leaves the cursor where the user types. */
+    /** The line to mark as wrong, counted from 1. Unlike `marked`, it does not move the cursor. */
     markedLine?: number;
   }
   let { value = $bindable(), label, rows = 8, error, language, marked, markedLine }: Props = $props();

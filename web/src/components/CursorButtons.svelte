@@ -5,7 +5,10 @@
   let { next, what }: { next: string | null; what: string } = $props();
 
   const cursor = $derived(router.query('cursor'));
-  /** The page before each page that was reached from here. A cursor itself leads only forward. */
+  /**
+   * Maps the cursor of each page that was reached from here to that of the previous page. A cursor itself
+   * leads only forward.
+   */
   let before = $state.raw(new Map<string | undefined, string | undefined>());
 
   function goForward() {

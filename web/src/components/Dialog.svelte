@@ -4,7 +4,7 @@
 
   interface Props {
     title: string;
-    /** No visible title and no padding. */
+    /** Whether the dialog has no visible title and no padding. */
     bare?: boolean;
     onclose: () => void;
     children: Snippet;

@@ -4,7 +4,7 @@
   import Scroller from './Scroller.svelte';
   import Time from './Time.svelte';
 
-  /** The lines of a dry run have no time. */
+  /** A log line. The lines of a dry run have no timestamp. */
   type Line = Pick<Schemas['ProcessorLogLine'], 'level' | 'message'> & { timestamp?: number };
 
   let { lines }: { lines: Line[] } = $props();

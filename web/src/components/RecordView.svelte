@@ -24,7 +24,7 @@
     record: StoredRecord;
     topic?: string;
     onclose?: () => void;
-    /** More buttons. */
+    /** Additional buttons. */
     children?: Snippet;
   }
   let { record, topic, onclose, children }: Props = $props();

@@ -2,7 +2,7 @@
 <script lang="ts" module>
   export interface ResetPreview {
     moves: { topic: string; partition: number; from: number; to: number }[];
-    /** What else is lost. */
+    /** A note on what else the reset discards. */
     note?: string;
   }
 </script>
@@ -18,7 +18,7 @@
 
   interface Props {
     name: string;
-    /** `target` is an offset, `earliest`, `latest` or `time:MS`. */
+    /** Performs or previews the reset. `target` is an offset, `earliest`, `latest` or `time:MS`. */
     reset: (target: string | number, dryRun: boolean) => Promise<ResetPreview>;
     onclose: () => void;
     children?: Snippet;

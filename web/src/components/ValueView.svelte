@@ -14,7 +14,7 @@
   let { payload, view = 'fields', marked = [] }: Props = $props();
 
   const PART = 16 * 1024;
-  /** Milliseconds between the years 2001 and 2065 are probably a time. */
+  /** Matches integers that are probably timestamps: milliseconds between the years 2001 and 2065. */
   const TIMESTAMP = /^[12]\d{12}$/;
 
   let limit = $state(PART);

@@ -33,7 +33,7 @@ const COLOURS = HighlightStyle.define([
 
 const setMark = StateEffect.define<DecorationSet>();
 
-/** The wrong part of the text. An edit removes the mark. */
+/** The mark on the wrong part of the text. An edit removes it. */
 const MARK = StateField.define({
   create: () => Decoration.none,
   update(marks, { effects, docChanged }) {
@@ -101,7 +101,10 @@ export function createEditor(
   });
 }
 
-/** Chromium would give the new text the look of the old in a `style` attribute, which the content security policy forbids. */
+/**
+ * Replaces the selection with the typed text. Chromium would copy the look of the old text into a `style`
+ * attribute, which the content security policy forbids.
+ */
 function typeOverSelection(event: InputEvent, view: EditorView): boolean {
   // Only Chromium has this method on a shadow root. There, its event has no target ranges.
   const selection = (view.root as Partial<Document>).getSelection?.();

@@ -51,7 +51,7 @@ export function completion(sources: CompletionSource[]): Extension {
   ];
 }
 
-/** Without options, Tab has its usual effect. */
+/** Accepts the selected completion, or else the first. Without completions, Tab has its usual effect. */
 function acceptFirstOrSelected(view: EditorView): boolean {
   if (!selectedCompletion(view.state)) moveCompletionSelection(true)(view);
   return acceptCompletion(view);

@@ -1,4 +1,4 @@
-// The keyboard in a table of which only the visible rows are in the document.
+// Keyboard navigation in a virtualized table, of which only the visible rows are in the DOM.
 
 /** By how many rows a key moves the selection; `undefined` for other keys. */
 export function stepOfKey(key: string, pageRows: number): number | undefined {
@@ -14,7 +14,10 @@ export function stepOfKey(key: string, pageRows: number): number | undefined {
   return steps[key];
 }
 
-/** Scrolls as little as possible. `height` is that of the row and of the head that stays above it. */
+/**
+ * Scrolls a row into view, moving as little as possible. `height` is that of the row plus the sticky header
+ * above it.
+ */
 export function scrollToShow(viewport: HTMLElement, top: number, height: number): void {
   viewport.scrollTop = Math.min(top, Math.max(viewport.scrollTop, top + height - viewport.clientHeight));
 }

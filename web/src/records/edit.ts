@@ -3,7 +3,7 @@
 import { nameOfSegment, readFields, tokenize, type JsonField } from './json';
 
 /**
- * Puts JSON text at a pointer, and creates the objects on the way. `undefined` removes the member or element.
+ * Puts JSON text at a pointer, and creates the objects on the way. `undefined` removes the field or element.
  * In an array, `-` appends.
  */
 export function setAt(text: string, pointer: string, value: string | undefined): string {
@@ -25,7 +25,7 @@ export function objectOf(fields: JsonField[]): string {
   return `{${fields.map(({ name, text }) => `${JSON.stringify(name)}:${text}`).join(',')}}`;
 }
 
-/** The same tokens without white space. */
+/** Removes the white space between the tokens of JSON text. */
 export function compactJson(text: string): string {
   return Array.from(tokenize(text), (token) => token.text).join('');
 }

@@ -1,19 +1,23 @@
-// Records as files.
+// Exports records as NDJSON or CSV.
 
 import { isNumber } from './json';
 import { keyOf, textOf, valueOf, type Payload, type StoredRecord } from './payload';
 
-/** The start of a formula in a spreadsheet, also after spaces. After apostrophes too, so that a program can undo the escape. */
+/**
+ * Matches the start of a spreadsheet formula, even after spaces. It also matches after apostrophes, so that a
+ * program can undo the escape.
+ */
 const FORMULA = /^'*([\t\r\n]|\s*[=+\-@＝＋－＠])/;
 
-/** One record on each line, as the API returns it with `format=text`. */
+/** Formats records as NDJSON: one on each line, as the API returns it with `format=text`. */
 export function toNdjson(records: StoredRecord[]): string {
   return records.map((record) => `${JSON.stringify({ ...record, topic: undefined })}\n`).join('');
 }
 
 /**
- * RFC 4180. The encoding columns say whether a cell is `text`, `decoded` with a schema, `base64` or `null`.
- * A cell that begins like a formula and is no number gets an apostrophe before it.
+ * Formats records as CSV (RFC 4180). The encoding columns say whether a cell is `text`, `decoded` with a
+ * schema, `base64` or `null`. A cell that begins like a formula and is not a number gets a leading
+ * apostrophe.
  */
 export function toCsv(records: StoredRecord[]): string {
   const lines = records.map((record) =>

@@ -1,6 +1,10 @@
-// The text of a user's file, which may be packed with gzip, and may be UTF-16. Not here: what the text means.
+// Reads the text of a user's file, which may be compressed with gzip, and may be UTF-16. Not here: what the
+// text means.
 
-/** The pieces of the text without a byte order mark, each with the bytes of the file that were read so far. */
+/**
+ * Yields the text in pieces, without a byte order mark. Each piece comes with the number of file bytes read
+ * so far.
+ */
 export async function* readPieces(
   file: Blob,
   encoding?: string,
@@ -42,7 +46,10 @@ export async function readText(file: Blob, encoding?: string, charactersMax = In
   return text;
 }
 
-/** By the byte order mark, or by the zero bytes that UTF-16 has in the first two characters. */
+/**
+ * Detects the encoding by the byte order mark, or by the zero bytes that UTF-16 has in the first two
+ * characters.
+ */
 function detectEncoding([a, b, c, d]: Uint8Array): string | undefined {
   if (a === 0xef && b === 0xbb && c === 0xbf) return 'utf-8';
   if ((a === 0xff && b === 0xfe) || (a && b === 0 && c && d === 0)) return 'utf-16le';

@@ -5,7 +5,7 @@ import { headersOf, type StoredRecord } from './payload';
 
 export interface Filter {
   terms: string[];
-  /** `module:NAME`, and its config as JSON text. */
+  /** The module of a `module:NAME` term, and its config as JSON text. */
   module?: { reference: string; config?: string };
   matches: (record: StoredRecord) => boolean;
   /** What is wrong with a term. */
@@ -65,7 +65,10 @@ function compare(found: string | undefined, operator: string, operand: string): 
   return order !== undefined && operator.includes(order < 0 ? '<' : order > 0 ? '>' : '=');
 }
 
-/** Values of different types have no order. An operand that is not JSON is a string without its quotes. */
+/**
+ * Compares a value with an operand; `undefined` if their types differ. An operand that is not JSON counts as
+ * an unquoted string.
+ */
 function orderOf(found: string, operand: string): number | undefined {
   if (found === operand) return 0;
   if (isNumber(operand)) return isNumber(found) ? compareNumbers(found, operand) : undefined;

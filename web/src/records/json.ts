@@ -7,7 +7,7 @@ export interface Token {
   start: number;
 }
 
-/** A member of an object, or an element of an array with its index as name. `text` is its JSON text. */
+/** A field of an object, or an element of an array with its index as name. `text` is its JSON text. */
 export interface JsonField {
   name: string;
   text: string;
@@ -78,7 +78,7 @@ export function textAt(text: string, pointer: string): string | undefined {
   return found;
 }
 
-/** The pointer to a member of an object. */
+/** The JSON pointer to a field of an object. */
 export function pointerTo(name: string): string {
   return `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`;
 }
@@ -97,7 +97,7 @@ export function unquote(text: string): string {
   }
 }
 
-/** The same tokens with one member on each line. */
+/** Indents JSON text with one field on each line. Its tokens stay unchanged. */
 export function indentJson(text: string): string {
   let result = '';
   let depth = 0;
@@ -127,7 +127,7 @@ export function compareNumbers(a: string, b: string): number {
   return left.digits < right.digits ? -left.sign : left.sign;
 }
 
-/** The number as sign × 0.digits × 10^exponent. */
+/** Splits a number into the form sign × 0.digits × 10^exponent. */
 function splitNumber(text: string) {
   const [, minus, whole = '', fraction = '', exponent = '0'] = NUMBER.exec(text) ?? [];
   const digits = (whole + fraction).replace(/^0+/, '');

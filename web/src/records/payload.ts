@@ -3,25 +3,28 @@
 
 import type { Schemas } from '../api/client';
 
-/** The HTTP client widens the pairs of `headers` to arrays. `headersOf` returns them as pairs. */
+/**
+ * A record as the API returns it. The HTTP client widens the pairs of `headers` to arrays, and `headersOf`
+ * returns them as pairs.
+ */
 export type StoredRecord = Omit<Schemas['ReadRecord'], 'headers'> & { headers: Payload[][] };
 
-/** The form that the API uses for header values. */
+/** A key, value or header value, in the form that the API uses for header values. */
 export type Payload = null | string | { base64: string };
 
 export type RecordPart = 'key' | 'value';
 
-/** Decoded, if it has a schema. */
+/** The key of a record, decoded if it has a schema. */
 export function keyOf(record: StoredRecord): Payload {
   return record.key ?? bytesOf(record.key_base64);
 }
 
-/** Decoded, if it has a schema. */
+/** The value of a record, decoded if it has a schema. */
 export function valueOf(record: Pick<StoredRecord, 'value_text' | 'value_base64'>): Payload {
   return record.value_text ?? bytesOf(record.value_base64);
 }
 
-/** The value as the topic has it. */
+/** The value of a record as it is stored in the topic. */
 export function storedValueOf(record: StoredRecord): Payload {
   return bytesOf(record.value_base64) ?? valueOf(record);
 }
@@ -30,7 +33,7 @@ export function headersOf(record: StoredRecord): [name: string, value: Payload][
   return record.headers as [string, Payload][];
 }
 
-/** "partition:offset", as in links. */
+/** The position of a record as "partition:offset", the form used in links. */
 export function positionOf(record: { partition: number; offset: number }): string {
   return `${record.partition}:${record.offset}`;
 }
@@ -40,7 +43,7 @@ export function parsePosition(text = ''): { partition: number; offset: number } 
   return match ? { partition: Number(match[1]), offset: Number(match[2]) } : undefined;
 }
 
-/** The text, or the Base64 of bytes. */
+/** The text of a payload, or its Base64 if it is binary. */
 export function textOf(payload: Payload): string {
   return typeof payload === 'string' ? payload : (payload?.base64 ?? '');
 }
@@ -51,7 +54,7 @@ export function byteLength(payload: Payload): number {
   return (text.length / 4) * 3 - (text.endsWith('==') ? 2 : Number(text.endsWith('=')));
 }
 
-/** The first `limit` bytes. Only these are decoded. */
+/** The first `limit` bytes of a payload. The rest is not decoded. */
 export function firstBytes(payload: Payload, limit: number): Uint8Array {
   const bytes =
     typeof payload === 'string'
@@ -66,7 +69,7 @@ export function toHex(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
 }
 
-/** Lines of eight bytes: position, hex, ASCII. */
+/** Formats bytes as a hex dump, with eight on each line: position, hex, ASCII. */
 export function hexDump(bytes: Uint8Array): string {
   const lines = [];
   for (let at = 0; at < bytes.length; at += 8) {

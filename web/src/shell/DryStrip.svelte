@@ -2,7 +2,7 @@
 <script lang="ts">
   import { session } from '../state/session.svelte';
 
-  /** `explained`: the page itself names the missing permission. */
+  /** `explained` is true if the page itself names the missing permission. */
   let { explained = false }: { explained?: boolean } = $props();
 
   const lost = $derived(session.error && !session.error.problem);

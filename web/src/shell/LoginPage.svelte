@@ -8,7 +8,7 @@
   import Brand from './Brand.svelte';
   import ThemeButton from './ThemeButton.svelte';
 
-  /** The focus was on a page that is gone. */
+  /** Moves the focus into the form, because the page that had the focus is gone. */
   function focusForm(form: HTMLElement) {
     form.querySelector<HTMLElement>('button, input')?.focus();
   }

@@ -9,7 +9,10 @@
 
   let { section, name }: { section?: Section; name?: string } = $props();
 
-  /** Browsers remember a failed import, so only a reload can try it again. */
+  /**
+   * Reloads the page when the broker is back. Browsers remember a failed import, so only a reload can try it
+   * again.
+   */
   function reloadOnReconnect() {
     const failedAt = Date.now();
     $effect(() => {

@@ -22,7 +22,7 @@ export interface Destination {
   pageTitle?: string;
 }
 
-/** An empty query lists every page. */
+/** The maximum number of search results. An empty query lists every page. */
 const RESULTS_MAX = 20;
 
 export async function loadDestinations(): Promise<Destination[]> {
@@ -48,7 +48,10 @@ export async function loadDestinations(): Promise<Destination[]> {
   ];
 }
 
-/** Exact names come first, then names that start with the query, and the manual last. "orders 2:104" finds a record. */
+/**
+ * Finds the destinations for a query. Exact names come first, then names that start with the query, and the
+ * manual last. "orders 2:104" finds a record.
+ */
 export function search(destinations: Destination[], query: string, headings: Heading[] = []): Destination[] {
   const text = query.trim().toLowerCase();
   const [, topic, partition, offset] = /^(\S+)\s+(\d+):(\d+)$/.exec(text) ?? [];
@@ -71,7 +74,10 @@ export function search(destinations: Destination[], query: string, headings: Hea
     .slice(0, RESULTS_MAX);
 }
 
-/** A word matches only the start of a word, so that "SSO" does not find "processor". Titles of pages come first. */
+/**
+ * Searches the headings of the manual. A word matches only the start of a word, so that "SSO" does not find
+ * "processor". Titles of pages come first.
+ */
 function searchManual(headings: Heading[], query: string): Destination[] {
   const wanted = wordsOf(query);
   if (wanted.length === 0) return [];

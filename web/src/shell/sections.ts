@@ -8,16 +8,16 @@ export interface Section {
   id: string;
   title: string;
   icon: IconName;
-  /** The side bar has a line above it. */
+  /** Whether the sidebar has a separator above the section. */
   startsGroup?: boolean;
-  /** It shows nothing without the permission to describe the cluster. */
+  /** Whether the section shows nothing without the permission to describe the cluster. */
   needsCluster?: boolean;
   index: () => Promise<{ default: Component }>;
   /** The page at `/ui/ID/NAME`. It is created again when the name changes. */
   detail?: () => Promise<{ default: Component<{ name: string }> }>;
 }
 
-/** Narrow screens show this many sections in their tab bar. Its button *More* lists all of them. */
+/** The number of sections in the tab bar of a narrow screen. The bar's *More* button lists all sections. */
 export const MAIN_SECTIONS = 5;
 
 export const SECTIONS: Section[] = [

@@ -7,7 +7,7 @@ const subscribe = createSubscriber((update) => {
   return () => clearInterval(timer);
 });
 
-/** `Date.now()`. An effect or template that calls it runs again every second. */
+/** Returns `Date.now()`. An effect or template that calls it runs again every second. */
 export function now(): number {
   subscribe();
   return Date.now();

@@ -60,7 +60,7 @@ export class Action {
   busy = $state(false);
   error = $state.raw<ApiError>();
 
-  /** Returns whether the work succeeded. */
+  /** Runs the work, and returns whether it succeeded. */
   async run(work: () => Promise<unknown>): Promise<boolean> {
     if (this.busy) return false;
     this.busy = true;

@@ -35,7 +35,10 @@ class Router {
     this.readLocation();
   }
 
-  /** After Back, how far the user had scrolled before following a link. Forgets it, so that a reload does not return there. */
+  /**
+   * After Back, returns how far the user had scrolled before following a link. It then forgets the position,
+   * so that a reload does not return there.
+   */
   takeScrollPosition(): number | undefined {
     const position = (history.state as { scrollY?: number } | null)?.scrollY;
     history.replaceState(null, '');

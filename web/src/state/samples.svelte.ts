@@ -3,7 +3,7 @@
 import type { Schemas } from '../api/client';
 import { session } from './session.svelte';
 
-/** Here, `broker` and `topics` are the sums over all nodes. */
+/** A metric sample. Here, its `broker` and `topics` are the sums over all nodes. */
 export type Sample = Schemas['Sample'];
 
 /** Selects a number of a sample. Samples leave out idle objects, so `undefined` counts as 0. */
@@ -16,7 +16,7 @@ const SILENCE_MS_MAX = 15_000;
 const RETRY_MS_MAX = 5000;
 
 class Samples {
-  /** Oldest first, one for each second. */
+  /** The samples, oldest first, one for each second. */
   all = $state.raw<Sample[]>([]);
   readonly latest = $derived(this.all.at(-1));
   /** The time of the next attempt while the connection is lost. */
@@ -30,12 +30,12 @@ class Samples {
   #timer?: number;
   #publishTimer?: number;
 
-  /** The values of a size, such as a lag. */
+  /** The recent values of a gauge, such as a lag. */
   series(metric: Metric, seconds = SAMPLES_MAX): number[] {
     return this.all.slice(-seconds).map((sample) => metric(sample) ?? 0);
   }
 
-  /** The rates per second of a count. */
+  /** The recent per-second rates of a counter. */
   rates(metric: Metric, seconds = SAMPLES_MAX): number[] {
     const rates = this.series(
       (sample) => ((metric(sample) ?? 0) * 1000) / (sample.interval_ms || 1000),
@@ -46,12 +46,12 @@ class Samples {
       .slice(-seconds);
   }
 
-  /** The current rate per second of a count. */
+  /** The current per-second rate of a counter. */
   rate(metric: Metric): number {
     return this.rates(metric, 1)[0] ?? 0;
   }
 
-  /** Opens the stream again. A hidden tab closes it, because all tabs together have only six connections. */
+  /** Reopens the stream. A hidden tab only closes it, because all tabs together have only six connections. */
   connect(): void {
     this.#close();
     if (document.hidden) return;

@@ -7,15 +7,21 @@ import { router } from './router.svelte';
 
 const CHECK_MS = 10_000;
 const RETRY_MS = 2000;
-/** The company login always ends at `/`. This key of the tab's storage has the page from which it began. */
+/**
+ * The key in the tab's storage for the page from which single sign-on began. Single sign-on always ends at
+ * `/`.
+ */
 const RETURN_KEY = 'levada.return';
 
 class Session {
   /** How this broker logs users in; `undefined` until it has answered. */
   login = $state.raw<Schemas['LoginInfo']>();
-  /** `undefined` while a login is needed. On a broker that needs none, the principal is `anonymous`. */
+  /**
+   * The current user; `undefined` while a login is needed. On a broker without authentication, the principal
+   * is `anonymous`.
+   */
   user = $state.raw<Schemas['Whoami']>();
-  /** Why the last session ended, or why a link or the company login failed. */
+  /** Why the last session ended, or why a login link or single sign-on failed. */
   notice = $state.raw<{ title: string; text: string }>();
   /** Why the last check had no result. */
   error = $state.raw<ApiError>();
@@ -26,9 +32,9 @@ class Session {
   readonly mayManage = $derived(this.user?.may_manage ?? false);
   /** Whether the user may read samples, metrics, and the principals, grants and quotas of others. */
   readonly seesCluster = $derived(this.may('describe', 'cluster'));
-  /** A text that changes when the user's permissions do. */
+  /** A string that changes whenever the user's permissions do. */
   readonly permissions = $derived(JSON.stringify([this.login?.required, this.user?.grants]));
-  /** The end of a command line of curl, if that needs a token. */
+  /** The option to append to a curl command if the broker requires a token; empty otherwise. */
   readonly curlLogin = $derived(this.login?.required ? ' -H "Authorization: Bearer $LEVADA_TOKEN"' : '');
 
   #abort?: AbortController;
@@ -40,13 +46,15 @@ class Session {
     return this.hasAllPermissions || allows(this.user.grants, operation, resource, name);
   }
 
-  /** Whether it may do that for every name with this prefix. */
+  /** Whether the user may perform the operation on every name with this prefix. */
   mayAll(operation: Operation, resource: ResourceKind, prefix: string): boolean {
     const grants = this.user?.grants.filter(({ pattern }) => pattern === 'prefix') ?? [];
     return this.hasAllPermissions || allows(grants, operation, resource, prefix);
   }
 
-  /** The broker's own topics match no grant. */
+  /**
+   * Whether the user may read a topic. Internal topics match no topic grant, and need `alter` on the cluster.
+   */
   mayRead({ name, internal }: { name: string; internal: boolean }): boolean {
     return internal ? this.may('alter', 'cluster') : this.may('read', 'topic', name);
   }
@@ -65,7 +73,7 @@ class Session {
     if (!this.login) await this.#load();
   }
 
-  /** Logs in with the code in the address, which it removes first. */
+  /** Logs in with the code in the URL fragment, after removing the fragment from the URL. */
   async followFragment(): Promise<void> {
     const { code, error } = parseLoginFragment(location.hash) ?? {};
     if (code === undefined && error === undefined) return;
@@ -100,7 +108,10 @@ class Session {
     this.notice = undefined;
   }
 
-  /** A check during the change could answer for the old cookie. */
+  /**
+   * Runs a request that changes the session, with checks suspended: a concurrent check could answer for the
+   * old cookie.
+   */
   async #change(request: () => Promise<unknown>) {
     const abort = this.#begin();
     try {
@@ -140,7 +151,10 @@ class Session {
     return (this.#abort = new AbortController());
   }
 
-  /** The login page does not poll: each request with an ended session would be a failed login in the audit topic. */
+  /**
+   * Ends a request, and schedules the next check. The login page does not poll: each request with an ended
+   * session would be a failed login in the audit topic.
+   */
   #end({ signal }: AbortController) {
     if (signal.aborted) return;
     this.#busy = false;

@@ -8,23 +8,23 @@ import { interleave, keepLast } from '../records/rows';
 import { session } from './session.svelte';
 
 const DRAW_MS = 200;
-/** The records between two draws. It limits a page to 20,000 records a second. */
+/** The maximum number of records between two draws. It limits a page to 20,000 records a second. */
 const CREDIT = 4000;
 
 export class Tail {
-  /** Newest first. */
+  /** The records to show, newest first. */
   rows = $state.raw<StoredRecord[]>([]);
   /** How many rows the last draw added after the history was read. */
   fresh = $state(0);
-  /** Matching records that arrived during the pause. */
+  /** The number of matching records that arrived during the pause. */
   waiting = $state(0);
   counts = $state.raw({ received: 0, matched: 0, dropped: 0, removed: 0, lag: 0 });
-  /** Whether it has reached the end of the topic once. */
+  /** Whether the tail has reached the end of the topic at least once. */
   caughtUp = $state(false);
   error = $state.raw<ApiError>();
 
   readonly #topic: string;
-  /** The start, and then the cursor after the received records. */
+  /** Where to subscribe from: first the start position, and then the cursor after the received records. */
   #from: string;
   readonly #filter: Filter;
   #subscription?: Subscription;
@@ -41,7 +41,7 @@ export class Tail {
     this.#filter = filter;
   }
 
-  /** `resumes`: it continues after the end of a session. */
+  /** Subscribes to the topic. `resumes` is true if the tail continues after a session has ended. */
   start(resumes = false): void {
     const droppedEarlier = this.#counts.dropped;
     this.#subscription = subscribe({
@@ -76,7 +76,10 @@ export class Tail {
     this.#subscription?.close();
   }
 
-  /** A pause keeps the rows. Reading continues, so that the count of waiting records is exact with a filter too. */
+  /**
+   * Pauses or resumes the tail. A pause freezes the rows, but reading continues, so that the count of waiting
+   * records is exact even with a filter.
+   */
   setPaused(paused: boolean): void {
     this.#paused = paused;
     if (!paused) void this.#drawSoon();
@@ -115,7 +118,7 @@ export class Tail {
   }
 }
 
-/** The start for about `count` newest records of a topic. */
+/** The start position that yields about the `count` newest records of a topic. */
 export function tailOf(count: number, partitions: number): string {
   return `tail:${Math.ceil(count / partitions)}`;
 }

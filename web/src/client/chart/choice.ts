@@ -17,15 +17,18 @@ export type Cells = (column: string) => string;
 
 export interface Data {
   columns: Column[];
-  /** In the order of their arrival. */
+  /** The rows, in order of arrival. */
   rows: Cells[];
-  /** `fixed`: the query has no `EMIT`, and `sorted`: it also has `ORDER BY`. The other two have `EMIT`. */
+  /**
+   * The form of the result. A query without `EMIT` is `fixed`, or `sorted` if it has `ORDER BY`. A query with
+   * `EMIT` is a `table` or a `stream`.
+   */
   form: 'fixed' | 'sorted' | 'table' | 'stream';
-  /** The number of rows can change, and the chart should keep its kind then. */
+  /** Whether the number of rows can change. The chart should then keep its kind. */
   isLive?: boolean;
 }
 
-/** What the user has asked for. A wish that does not fit the result is ignored. */
+/** What the user has asked for. A preference that does not fit the result is ignored. */
 export interface Wishes {
   kind?: string;
   /** The name of the column with the numbers. */
@@ -33,23 +36,23 @@ export interface Wishes {
 }
 
 export interface Choice {
-  /** Undefined if the rows are better read as a table. */
+  /** The kind of chart; `undefined` if the rows are better read as a table. */
   kind?: Kind;
   /** All kinds that the columns allow. */
   kinds: Kind[];
   time?: Column;
-  /** Together they name a line or a bar. */
+  /** The columns that together name a line or a bar. */
   labels: Column[];
   /** All columns that could be drawn. */
   numbers: Column[];
-  /** The columns that are drawn: several only as lines without labels. */
+  /** The columns that are drawn. There can be several only in a line chart without label columns. */
   values: Column[];
 }
 
 type Role = 'time' | 'likely time' | 'number' | 'label' | 'none';
 
 const SAMPLE_ROWS = 100;
-/** A result with more texts is a list of records. */
+/** The maximum number of label columns besides keys. A result with more is a list of records, not a chart. */
 const LABELS_MAX = 2;
 const DAY_MS = 86_400_000;
 const NUMERIC_TYPE = /^(INT|BIGINT|DOUBLE|DECIMAL)/;
@@ -59,7 +62,7 @@ const ID_NAME = /^(.*_)?id$|^row(key|partition)$/i;
 const POSITION_NAME = /^(rn|rank|row_?(num|number|offset))$/i;
 const ISO_TIME = /^"(\d{4}-\d\d(?:-\d\d)?)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(Z|[+-]\d\d:\d\d)?)?"$/;
 
-/** The text of a named query is unknown, so its rows keep their order. */
+/** Determines the form of a result. The SQL of a named query is unknown, so its rows keep their order. */
 export function formOf(
   sql: string | undefined,
   { push, live, kind }: { push?: boolean; live?: boolean; kind?: string },
@@ -102,18 +105,18 @@ export function choose(data: Data, wishes: Wishes = {}): Choice {
   return { ...choice, values: drawn, labels: data.columns.filter((it) => it !== drawn[0]).slice(0, 1) };
 }
 
-/** Whether each row is about a period that this column names, such as a window. */
+/** Whether the time column names a period, such as a window, that each row covers. */
 export function isPeriod(time: Column): boolean {
   return time.key || WINDOW_NAME.test(time.name);
 }
 
-/** NaN if the value is no number, or is beyond the range of a drawing. */
+/** Parses a JSON number. Returns NaN if the value is not a number, or is too large to draw. */
 export function readNumber(json: string): number {
   const number = Number(json);
   return Math.abs(number) < 1e300 ? number : NaN;
 }
 
-/** Milliseconds since 1970, or NaN. A text without a zone is in UTC. */
+/** Parses a time to milliseconds since 1970, or NaN. A string without a time zone is read as UTC. */
 export function readTime(json: string, { type }: Column): number {
   const [, date, clock, zone = 'Z'] = ISO_TIME.exec(json) ?? [];
   if (date) return Date.parse(clock ? `${date}T${clock}${zone}` : date);
@@ -157,7 +160,9 @@ function usualKind(
   return keys.size === sample.length ? 'bars' : 'lines';
 }
 
-/** A few odd values do not change what a column is. */
+/**
+ * Whether more than half of the values match, so that a few odd values do not change the type of a column.
+ */
 function most(values: string[], pattern: RegExp): boolean {
   return values.filter((json) => pattern.test(json)).length > values.length / 2;
 }

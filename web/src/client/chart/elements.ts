@@ -1,4 +1,4 @@
-// Creates and changes elements. A text never becomes markup.
+// Creates and updates DOM elements. A string is never interpreted as markup.
 
 type Attributes = Record<string, string | number>;
 
@@ -20,7 +20,7 @@ export function setAttributes(element: Element, attributes: Attributes): void {
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
 }
 
-/** An unchanged text stays, with the user's selection in it. */
+/** Sets the text of an element only if it has changed, which preserves the user's selection. */
 export function setText(element: Element, text: string): void {
   if (element.textContent !== text) element.textContent = text;
 }
@@ -33,7 +33,7 @@ export interface Item {
   value: HTMLElement;
 }
 
-/** A list whose items stay while their texts change, so that a screen reader keeps its place. */
+/** A list that reuses its items when their text changes, so that a screen reader keeps its place. */
 export class List {
   readonly element: HTMLElement;
   readonly #items: Item[] = [];

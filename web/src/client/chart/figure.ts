@@ -5,15 +5,15 @@ import { unquote } from '../../records/json';
 import { isPeriod, readNumber, readTime, type Cells, type Choice, type Column, type Data } from './choice';
 import { findPeriod, longestStep } from './gaps';
 
-/** There is a colour for each. */
+/** The maximum number of lines in a chart. Each has its own colour. */
 export const LINES_MAX = 8;
 export const BARS_MAX = 20;
 const LABEL_CHARACTERS_MAX = 200;
 
 export interface Value {
-  /** For positions and lengths. */
+  /** The approximate number, for positions and lengths. */
   value: number;
-  /** The exact number. */
+  /** The exact number, as JSON text. */
   json: string;
 }
 
@@ -22,12 +22,12 @@ export interface Point extends Value {
 }
 
 export interface Line {
-  /** Two lines can have one label, such as those of `1` and `"1"`. */
+  /** Identifies the line. Its label cannot: the lines of `1` and `"1"` have the same label. */
   id: string;
   label: string;
-  /** In the order of time. There is at least one. */
+  /** The points of the line, in time order. There is at least one. */
   points: Point[];
-  /** Between two points that are further apart, the line has a gap. */
+  /** The longest time between two connected points. Where points are further apart, the line has a gap. */
   stepMsMax: number;
 }
 
@@ -41,7 +41,7 @@ export type Figure = { title: string; notes: string[] } & (
   | { kind: 'number'; json?: string; label: string }
 );
 
-/** Undefined if the choice has no kind. */
+/** Builds the figure for the chosen chart; `undefined` if the choice has no kind or no value column. */
 export function buildFigure(data: Data, choice: Choice): Figure | undefined {
   const [column] = choice.values;
   if (!column || !choice.kind) return undefined;
@@ -50,7 +50,10 @@ export function buildFigure(data: Data, choice: Choice): Figure | undefined {
   return choice.time && buildLines(data, choice, choice.time);
 }
 
-/** With separators. The whole part keeps all digits. From 10 on, a fraction has two digits, like an amount. */
+/**
+ * Formats a JSON number with thousands separators. The integer part keeps all digits. From 10 upwards, a
+ * fraction has two digits, like an amount of money.
+ */
 export function formatValue(json: string): string {
   if (json === 'null') return '–';
   if (/^-?\d+$/.test(json)) return BigInt(json).toLocaleString('en-US');
@@ -63,7 +66,7 @@ export function formatValue(json: string): string {
   return new Intl.NumberFormat('en-US', format).format(json as `${number}`);
 }
 
-/** In UTC, without the parts at the end that are zero. */
+/** Formats a time in UTC, without trailing parts that are zero. */
 export function formatTime(time: number): string {
   return new Date(time)
     .toISOString()
@@ -165,7 +168,7 @@ function idOf(cells: Cells, labels: Column[]): string {
   return labels.map(({ name }) => cells(name)).join();
 }
 
-/** NaN unless the first label is a number. */
+/** The numeric value of a row's first label; NaN if that label is not a number. */
 function placeOf(cells: Cells, [first]: Column[]): number {
   return first ? readNumber(cells(first.name)) : NaN;
 }

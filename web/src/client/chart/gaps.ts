@@ -2,14 +2,22 @@
 // would hide an outage.
 
 const MINUTE_MS = 60_000;
-/** A day is this short when the clocks change. */
+/** The length of the shortest day, on which daylight saving time begins. */
 const DAY_MS_MIN = 23 * 60 * MINUTE_MS;
-/** Months and days differ in length, but by less than this factor. */
+/**
+ * The longest step, in periods, that is not a gap. Months and days vary in length, but by less than this
+ * factor.
+ */
 const PERIODS_MAX = 1.5;
-/** Single events come at irregular times, so only a pause of several usual steps is a gap. */
+/**
+ * The longest step, in median steps, that is not a gap. Single events come at irregular times, so only a
+ * pause of several usual steps counts.
+ */
 const USUAL_STEPS_MAX = 5;
 
-/** The length of the periods that begin at these times. Undefined if they are the times of single events. */
+/**
+ * The length of the periods that begin at these times; `undefined` if they are the times of single events.
+ */
 export function findPeriod(times: number[], isKnownAsPeriod: boolean): number | undefined {
   const steps = stepsOf(times);
   const [shortest] = steps;
@@ -20,12 +28,12 @@ export function findPeriod(times: number[], isKnownAsPeriod: boolean): number | 
   return (steps.length > 1 ? steps : times).reduce(greatestDivisor);
 }
 
-/** The longest time between two points of a line that is no gap. */
+/** The longest time between two points of a line that does not count as a gap. */
 export function longestStep(times: number[], periodMs?: number): number {
   return periodMs === undefined ? USUAL_STEPS_MAX * medianOf(stepsOf(times)) : PERIODS_MAX * periodMs;
 }
 
-/** The points must be in the order of time. */
+/** Splits a line into segments at its gaps. The points must be in time order. */
 export function splitAtGaps<Point extends { time: number }>(points: Point[], stepMsMax: number): Point[][] {
   const parts: Point[][] = [];
   let previous = -Infinity;
@@ -37,7 +45,7 @@ export function splitAtGaps<Point extends { time: number }>(points: Point[], ste
   return parts;
 }
 
-/** The distances between neighbours, the shortest first. */
+/** The intervals between consecutive distinct times, shortest first. */
 function stepsOf(times: number[]): number[] {
   const sorted = [...new Set(times)].sort((a, b) => a - b);
   return sorted

@@ -1,4 +1,5 @@
-// Lines over time. The legend has the values at a cursor, which the pointer and the keyboard move.
+// Draws a line chart over time. The legend shows the values at a cursor, which the pointer and the keyboard
+// move.
 
 import { html, List, setAttributes, setText, svg } from './elements';
 import { formatTime, formatValue, LINES_MAX, type Line, type Point } from './figure';
@@ -12,7 +13,7 @@ const BOTTOM = HEIGHT - 24;
 const RIGHT_MARGIN = 8;
 const CHARACTER_WIDTH = 6.5;
 const TICK_DISTANCE = 100;
-/** The lines have dots if their times are so far apart on average. */
+/** The average distance between times, in pixels, above which every point of a line gets a dot. */
 const DOT_DISTANCE = 40;
 
 export class LinesView {
@@ -27,7 +28,7 @@ export class LinesView {
   /** The times of all points, in order. */
   #times: number[] = [];
   #colours: Colours = new Map();
-  /** Without a cursor, the legend has the newest value of each line. */
+  /** The position of the cursor. Without a cursor, the legend shows the newest value of each line. */
   #cursor?: number;
   #width = 0;
   #x: (time: number) => number = () => 0;
@@ -48,7 +49,7 @@ export class LinesView {
     }).observe(plot);
   }
 
-  /** There must be at least one line. */
+  /** Draws the lines. There must be at least one. */
   show(lines: Line[], colours: Colours): void {
     this.#lines = lines;
     this.#colours = colours;
@@ -168,7 +169,7 @@ export class LinesView {
     return ring;
   }
 
-  /** Dims the other lines, for a reader who cannot tell their colours apart. */
+  /** Highlights a line by dimming the others, for a reader who cannot tell their colours apart. */
   #stress(stressed: Line | undefined) {
     const colour = stressed && this.#colours.get(stressed.id);
     for (let index = 0; index < LINES_MAX; index++) {

@@ -8,13 +8,14 @@ export type Colours = ReadonlyMap<string, number>;
 const ALL = Array.from({ length: LINES_MAX }, (_, index) => index);
 
 /**
- * The lines of one chart always have different colours, and a line keeps its colour while other lines come and go. A key
- * has the same colour in all charts, unless they show more keys than there are colours and two keys of one colour meet.
+ * Assigns colours to lines. The lines of one chart always have different colours, and a line keeps its colour
+ * while other lines come and go. A key has the same colour in all charts, unless they show more keys than
+ * there are colours and two keys of one colour meet.
  */
 export class Palette {
   readonly #charts = new Map<object, Colours>();
 
-  /** `ids` are all lines that the chart shows from now on, at most `LINES_MAX`. */
+  /** Assigns colours to a chart. `ids` lists all lines that it shows from now on, at most `LINES_MAX`. */
   assign(chart: object, ids: string[]): Colours {
     const own = this.#charts.get(chart) ?? [];
     this.#charts.delete(chart);

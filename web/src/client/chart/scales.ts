@@ -1,4 +1,4 @@
-// The geometry of a chart of lines: the marks of its axes, and the points that a line needs.
+// The geometry of a line chart: the ticks of its axes, and the points that a line needs.
 
 import type { Point } from './figure';
 
@@ -21,7 +21,10 @@ const TIME_STEPS = [
 const VALUE_STEPS = 4;
 const DATE = new Intl.DateTimeFormat('en-US', { timeZone: 'UTC', month: 'short', day: 'numeric' });
 
-/** Round values, of which the first and last enclose the range. They include 0, unless that would flatten the lines. */
+/**
+ * The ticks of the value axis: round values, of which the first and last enclose the range. They include 0,
+ * unless that would flatten the lines.
+ */
 export function valueTicks(min: number, max: number): Tick[] {
   // The last digits of a number are too coarse for an axis.
   const isFlat = max - min <= Math.max(Math.abs(max) * 1e-9, 1e-300);
@@ -41,7 +44,10 @@ export function valueTicks(min: number, max: number): Tick[] {
   });
 }
 
-/** About `count` round times within the range, or fewer. They are in UTC, and midnight shows its date. */
+/**
+ * The ticks of the time axis: about `count` round times within the range, or fewer. They are in UTC, and
+ * midnight shows its date.
+ */
 export function timeTicks(from: number, to: number, count: number): Tick[] {
   const step = TIME_STEPS.find((step) => step * count >= to - from);
   if (step === undefined) return monthTicks(from, to, count);
@@ -54,7 +60,10 @@ export function timeTicks(from: number, to: number, count: number): Tick[] {
   return ticks;
 }
 
-/** Of the points in one column of pixels, the lowest and the highest stay. So the line keeps its peaks. */
+/**
+ * Downsamples a line to the lowest and the highest point in each column of pixels, so that it keeps its
+ * peaks.
+ */
 export function thinOut(points: Point[], x: (time: number) => number): Point[] {
   const columns = new Map<number, { low: Point; high: Point }>();
   for (const point of points) {
@@ -81,7 +90,7 @@ function monthTicks(from: number, to: number, count: number): Tick[] {
   return ticks;
 }
 
-/** To 1, 2 or 5 times a power of ten. */
+/** Rounds a size up to 1, 2 or 5 times a power of ten. */
 function roundUp(size: number): number {
   const power = 10 ** Math.floor(Math.log10(size));
   return power * ([1, 2, 5].find((factor) => factor * power >= size) ?? 10);

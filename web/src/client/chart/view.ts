@@ -1,5 +1,5 @@
-// Draws figures into an element, for the dashboard and for users' own pages. It is in a shadow root, so the styles of
-// a page and of the chart do not meet.
+// Draws figures into an element, for the dashboard and for users' own pages. The chart is in a shadow root,
+// which isolates its styles from those of the page.
 
 import { html, List, setText } from './elements';
 import { formatValue, type Bar, type Figure } from './figure';
@@ -7,7 +7,7 @@ import { LinesView } from './lines';
 import { Palette } from './palette';
 import styles from './view.css?inline';
 
-/** A chart needs no more draws than one in this time, however fast its rows change. */
+/** The minimum time between two draws of a chart, however fast its rows change. */
 export const DRAW_INTERVAL_MS = 200;
 
 export class ChartView {
@@ -33,7 +33,7 @@ export class ChartView {
     root.append(html('figure', '', this.#title, this.#body, this.#notes));
   }
 
-  /** `empty` stands in the place of a figure that has nothing to draw. */
+  /** Draws a figure, or shows the text `empty` if there is nothing to draw. */
   show(figure: Figure | undefined, empty: string): void {
     setText(this.#title, figure?.title ?? '');
     setText(this.#notes, figure?.notes.join(' ') ?? '');

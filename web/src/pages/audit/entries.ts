@@ -6,7 +6,7 @@ export const AUDIT_TOPIC = '__audit';
 
 export interface Entry {
   time: number;
-  /** `null` if a login has failed. */
+  /** The principal that acted; `null` if authentication failed. */
   principal: string | null;
   /** The user for whom a ticket was made. */
   subject?: string;
@@ -16,7 +16,7 @@ export interface Entry {
   resource: string;
   outcome: 'done' | 'denied';
   request_id: string | null;
-  /** Logins and rejections are summed for a minute. */
+  /** The number of events in the entry. Logins and rejections are aggregated over a minute. */
   count: number;
 }
 
@@ -25,7 +25,7 @@ export function entryOf({ value_text }: Pick<StoredRecord, 'value_text'>): Entry
 }
 
 export interface EntryFilter {
-  /** Each of its words must be a part of some field. */
+  /** The search text. Each of its words must occur in some field of an entry. */
   search?: string;
   principal?: string;
   outcome?: string;

@@ -17,7 +17,7 @@
   let rate = $state(50);
   let maxRedrives = $state<number | null>(3);
   let target = $state('');
-  /** Until the user chooses, the letters decide. */
+  /** Whether to redrive to the queue. Until the user chooses, the dead letters decide. */
   let toQueue = $state<boolean>();
   let includeOld = $state(false);
   let progress = $state<{ sent: number; unsent: number; left: number; notes: string[] }>();
@@ -40,7 +40,9 @@
     return unwrap(api.POST('/v1/topics/{topic}/redrive', { params: { path: { topic } }, body }));
   }
 
-  /** Prefers the return to a queue, which repeats nothing. */
+  /**
+   * Previews the redrive. It prefers returning the dead letters to their queue, which causes no duplicates.
+   */
   async function choose(options: Schemas['Redrive'], signal: AbortSignal) {
     if (options.to_queue !== false) {
       const alone = await rehearse({ ...options, to_queue: true }, signal);
@@ -49,7 +51,10 @@
     return { ...(await rehearse({ ...options, to_queue: undefined }, signal)), options };
   }
 
-  /** Goes through all letters, since the last one can be the first that a reader gets twice. */
+  /**
+   * Dry-runs the redrive over all dead letters, since even the last one can be the first that a reader gets
+   * twice.
+   */
   async function rehearse(body: Schemas['Redrive'], signal: AbortSignal) {
     const reports: Schemas['RedriveReport'][] = [];
     let remaining: Schemas['RedriveRange'][] = [];

@@ -1,4 +1,4 @@
-// What the headers of dead letters say, and which letters have the same error.
+// What the headers of dead letters say, and which dead letters have the same error.
 
 import { listProcessors, listQueuesOrNone } from '../../api/lists';
 import { summarizeTopics, SUMMARY_TOPICS_MAX } from '../../api/topics';
@@ -9,14 +9,14 @@ import { DEAD_LETTER_TOPIC } from '../queues/queue';
 export interface DeadLetter {
   record: StoredRecord;
   error: string;
-  /** Absent for a record that its topic has never stored. */
+  /** The position of the original record. Absent if its topic never stored it. */
   origin?: { topic: string; partition: number; offset: number };
   module?: string;
   group?: string;
   attempts?: string;
   /** How often the record was redriven before it failed again. */
   redriveCount: number;
-  /** Whether a redrive has passed this letter. */
+  /** Whether a redrive has already moved past this dead letter. */
   handled: boolean;
 }
 
@@ -46,14 +46,17 @@ export function readLetter(record: StoredRecord, progress: RedriveProgress): Dea
   };
 }
 
-/** Groups letters whose errors differ only in numbers, most frequent first. */
+/** Groups dead letters whose errors differ only in numbers, most frequent first. */
 export function groupByError(letters: DeadLetter[]): [pattern: string, letters: DeadLetter[]][] {
   return [...groupBy(letters, ({ error }) => error.replace(/\d+(\.\d+)?/g, '#'))].sort(
     ([, a], [, b]) => b.length - a.length,
   );
 }
 
-/** Topics with the usual suffix, and those that processors and queues name for their dead letters. */
+/**
+ * Lists the topics with the suffix `.dead-letter`, and those that processors and queues name for their dead
+ * letters.
+ */
 export async function listDeadLetterTopics(): Promise<string[]> {
   const suffix = '.dead-letter';
   const [{ topics }, processors, queues] = await Promise.all([

@@ -3,7 +3,7 @@
 import { ifFound, readGroup, RecentRecords } from '../../api/reads';
 import { readLetter, type DeadLetter } from './letters';
 
-/** Returns a function that reads the current letters, newest first. */
+/** Returns a function that reads the current dead letters, newest first. */
 export function letterReader(topic: string, limit: number): () => Promise<DeadLetter[]> {
   const recent = new RecentRecords(topic, limit);
   return async () => {

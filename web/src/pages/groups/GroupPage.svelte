@@ -32,7 +32,9 @@
   const report = $derived(resource.value);
   let dialog = $state<'reset' | 'delete'>();
 
-  /** The checks for the member or partition in the address, else for a stuck partition. */
+  /**
+   * Selects the checks to show: those for the member or partition in the URL, or else for a stuck partition.
+   */
   function select(report: GroupReport) {
     const { group, partitions, worst } = report;
     const member = group.members.find(({ member_id }) => member_id === router.query('member'));

@@ -12,7 +12,10 @@
   let page = $state(0);
   const shown = $derived(partitions.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE));
 
-  /** The square root keeps a small lag visible in a long partition. */
+  /**
+   * The lag as a percentage of the partition, on a square-root scale that keeps a small lag visible in a long
+   * partition.
+   */
   function lagPercent({ lag, log }: Position): number {
     return lag && 100 * Math.sqrt(lag / (log.last_stable_offset - log.log_start_offset));
   }

@@ -7,9 +7,9 @@ import { ownerOf } from '../transactions/owner';
 type Group = Schemas['GroupDescription'];
 type Member = Schemas['GroupMember'];
 
-/** Shorter pauses between fetches, and shorter transactions, are normal. */
+/** The longest pause between fetches, and the longest open transaction, that still count as normal. */
 const PAUSE_MS_MAX = 10_000;
-/** Many clients commit only every few seconds. */
+/** The longest pause between commits that counts as normal. Many clients commit only every few seconds. */
 const COMMIT_PAUSE_MS_MAX = 30_000;
 
 /** The responses that the checks need, and when they were read. Transactions are ordered by age, oldest first. */
@@ -37,7 +37,10 @@ export interface Position {
 
 export interface Check {
   id: 'records' | 'transaction' | 'stable' | 'owner' | 'fetch' | 'commit';
-  /** `closed` is a normal reason for no records. `stuck` needs attention. */
+  /**
+   * The result of the check. `closed` is a normal reason for receiving no records, and `stuck` needs
+   * attention.
+   */
   result: 'open' | 'closed' | 'stuck';
   title: string;
   detail: string;
@@ -76,7 +79,7 @@ export function topicsOf(group: Group): string[] {
   ];
 }
 
-/** All partitions that the group reads, also those without a commit. */
+/** The positions of a group in all partitions that it reads, including those without a commit. */
 export function positionsOf({ group, topics }: GroupFacts): Position[] {
   const commits = new Map(group.offsets.map((commit) => [idOf(commit), commit]));
   const starts = new Map(group.uncommitted?.map((lag) => [idOf(lag), lag]));
@@ -268,7 +271,9 @@ function checkCommit(position: Position, member: Member, time: number): Check {
     : { id: 'commit', result: 'open', title: `${name} commits`, detail: last };
 }
 
-/** The age of the next record. A long pause is no fault if that record has only just arrived. */
+/**
+ * How long the next record has waited. A long pause is not a problem if that record has only just arrived.
+ */
 function waitedMs({ commit, uncommitted }: Position): number {
   return (commit ?? uncommitted)?.lag_ms ?? Infinity;
 }

@@ -6,7 +6,7 @@ import { plural } from '../../format';
 export type Inlet = Schemas['Inlet'];
 export type Delivery = Schemas['InletDelivery'];
 
-/** By the name of the preset: the sender, and what it calls its secret. */
+/** For each preset, the name of the sender and what the sender calls its secret. */
 export const PRESETS: Record<string, { sender: string; secret: string }> = {
   github: { sender: 'GitHub', secret: 'The secret in the settings of the webhook' },
   stripe: { sender: 'Stripe', secret: 'The signing secret of the endpoint, whsec_…' },
@@ -22,7 +22,7 @@ export function senderOf({ document }: Inlet): string | undefined {
   return PRESETS[document.preset ?? '']?.sender;
 }
 
-/** What a request must have. */
+/** The kind of credential that a request to the inlet must carry. */
 export function loginOf({ document, has_secret, needs_secret }: Inlet): string {
   if (!has_secret && !needs_secret) return 'token';
   if (document.preset === 'segment') return 'write key or signature';

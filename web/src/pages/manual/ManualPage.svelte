@@ -22,7 +22,7 @@
   const anchors = $derived(anchorsOf(headings.map(({ text }) => text)));
   const [title] = $derived(headings);
 
-  /** A cell with more characters than this gets room for several words on a line. */
+  /** The maximum length of a short table cell. A longer cell gets room for several words on a line. */
   const SHORT_CELL_MAX = 40;
 
   // The browser cannot scroll to a heading or an earlier position in text that is rendered after the navigation.

@@ -6,13 +6,13 @@ import { anchorsOf, fileUrl, INDEX, readPage, resolveLink } from './pages';
 export interface Heading {
   text: string;
   href: string;
-  /** The title of its page. Absent if the heading is that title. */
+  /** The title of the heading's page. Absent if the heading is that title. */
   pageTitle?: string;
 }
 
 let loading: Promise<Heading[]> | undefined;
 
-/** The first call requests every page that the manual's index links to. */
+/** Loads the headings of the manual. The first call requests every page that the manual's index links to. */
 export function loadHeadings(): Promise<Heading[]> {
   loading ??= readHeadings().catch((error: unknown) => {
     loading = undefined;
@@ -29,7 +29,10 @@ export function linkedPages(index: string): string[] {
   return [...new Set(paths)].filter((path) => fileUrl(path));
 }
 
-/** Scans the lines, because parsing the Markdown of all pages would block the user's typing. */
+/**
+ * Finds the headings of a page by scanning its lines. Parsing the Markdown of all pages would block the
+ * user's typing.
+ */
 export function headingsOf(page: string, markdown: string): Heading[] {
   const prose = markdown.replace(/^(`{3,})[^]*?^\1/gm, '');
   const sources = Array.from(prose.matchAll(/^#+ (.+)/gm), ([, text = '']) => text);

@@ -10,7 +10,7 @@ export type Finding = Schemas['MirrorFinding'];
 
 interface MirrorStatus {
   kind: 'running' | 'idle' | 'waiting' | 'failed';
-  /** For a list. */
+  /** The short form of the status, for lists. */
   text: string;
   title: string;
   reason: string;
@@ -62,7 +62,7 @@ export function statusOf({ name, needs_password, status }: Mirror): MirrorStatus
   }
 }
 
-/** "db.example.com/shop". */
+/** The host and name of a mirror's database, such as "db.example.com/shop". */
 export function databaseOf({ document }: Mirror): string {
   return /^[^/]*\/\/(?:[^/]*@)?([^?]*)/.exec(document.url)?.[1] ?? document.url;
 }
@@ -71,7 +71,10 @@ export function formatLag({ status }: Mirror): string {
   return status.lag_ms === null ? '–' : formatDuration(status.lag_ms);
 }
 
-/** None if the estimate is missing or too low: it is from the database's statistics. */
+/**
+ * The number of rows that a copy is expected to have. `undefined` if the estimate, which comes from the
+ * database's statistics, is missing or too low.
+ */
 export function expectedRows({ rows, estimated_rows }: Copy): number | undefined {
   return estimated_rows !== null && estimated_rows > rows ? estimated_rows : undefined;
 }
@@ -84,7 +87,7 @@ export function describeProgress(copy: Copy): string {
   return `${rows}, and ${formatCount(copy.tables_done)} of ${plural(copy.tables, 'table')}`;
 }
 
-/** It keeps the first letter, which may belong to a name. */
+/** Adds the full stop to a sentence. It does not capitalize the first letter, which may belong to a name. */
 function asSentence(text: string): string {
   return /[^.;]$/.test(text) ? `${text}.` : text;
 }

@@ -12,7 +12,10 @@
   const value = $derived(String(props.value));
   const { name, label, options } = $derived(props);
 
-  /** A selection or a position in the old results means nothing in the new ones. */
+  /**
+   * Puts the choice into the URL and clears the selection and the position, which mean nothing in the new
+   * results.
+   */
   function onchange({ currentTarget }: { currentTarget: HTMLInputElement | HTMLSelectElement }) {
     router.setQuery({ [name]: currentTarget.value, cell: undefined, until: undefined, clock: undefined });
   }

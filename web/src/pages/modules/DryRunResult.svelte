@@ -33,7 +33,10 @@
   );
   const selected = $derived(Math.min(cells.length - 1, Number(router.query('cell') ?? firstNotable) || 0));
   const cell = $derived(cells[selected]);
-  /** The input is shown unless an output already shows it, or two versions have outputs to compare. */
+  /**
+   * Whether to show the input. It is hidden if an output already shows it, or if two versions have outputs to
+   * compare.
+   */
   const showsInput = $derived(
     cell && !cell.compared?.outputs.length && !['passed', 'added'].includes(cell.kind),
   );
@@ -44,7 +47,7 @@
   const input = new Resource(async () =>
     partition === undefined || offset === undefined ? undefined : readRecord(source, { partition, offset }),
   );
-  /** Absent while the record of another cell is still shown. */
+  /** The value of the input record. Absent while the loaded record is still that of another cell. */
   const inputValue = $derived(
     input.value && input.value.partition === partition && input.value.offset === offset
       ? valueOf(input.value)

@@ -10,7 +10,10 @@
     versions: Schemas['ModuleVersion'][];
     worlds: string[];
     topics: string[];
-    /** Replaces the members or the topic. It gets the usual words for them. */
+    /**
+     * Replaces the part of the sentence that names the members or the topic. It receives the default wording
+     * as a snippet.
+     */
     source?: Snippet<[usual: Snippet]>;
   }
   let { inputs, versions, worlds, topics, source }: Props = $props();

@@ -69,7 +69,7 @@
   );
   const report = $derived(run.value?.request === request ? run.value?.report : undefined);
   const cells = $derived(report ? cellsOf(report) : []);
-  /** An error that is not about single records. */
+  /** The side of the dry run, if any, that failed as a whole rather than on single records. */
   const fault = $derived([report, report?.compared].find((side) => side?.fault && side.failed.length === 0));
 
   const title = $derived(

@@ -8,14 +8,16 @@
     selected: number;
     noun: string;
     comparing: boolean;
-    /** `stepwise` is true for arrow keys, whose steps do not belong in the browser's history. */
+    /**
+     * Selects a cell. `stepwise` is true for arrow keys, whose steps do not belong in the browser's history.
+     */
     onselect: (index: number, stepwise: boolean) => void;
   }
   let { cells, selected, noun, comparing, onselect }: Props = $props();
 
   const SCALES = { added: 0.86, removed: 0.74, failed: 0.9, changed: 0.72, passed: 0.72, dropped: 0.26 };
   const TARGET_HEIGHT = 130;
-  /** The series colours that resemble no state. */
+  /** The series colours for outputs: those that cannot be mistaken for a status colour. */
   const OUTPUT_COLOURS = [6, 4, 5, 7, 8];
 
   let width = $state(0);

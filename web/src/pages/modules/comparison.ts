@@ -16,7 +16,7 @@ export type CellKind = (typeof CELL_KINDS)[number];
 /** What one version does with one input. */
 export interface Outcome {
   outputs: { value: Payload; record?: StoredRecord; to?: string }[];
-  /** Why it was rejected, or why the module failed. */
+  /** Why the input was rejected, or why the module failed. */
   error?: string;
 }
 
@@ -32,12 +32,14 @@ export interface Cell {
 /** Cells that are drawn alike. */
 export interface CellGroup {
   kind: CellKind;
-  /** The outputs that they are written to, such as "alerts and the sink"; empty if that is only the sink. */
+  /**
+   * The outputs that the cells are written to, such as "alerts and the sink"; empty if that is only the sink.
+   */
   outputs: string;
   indexes: number[];
 }
 
-/** The run must be parsed with `parseKeepingValues`. */
+/** Returns the cells of a dry run, which must have been parsed with `parseKeepingValues`. */
 export function cellsOf(run: Schemas['ModuleDryRun']): Cell[] {
   const tried = outcomesOf(run);
   const compared = run.compared && outcomesOf(run.compared);

@@ -11,7 +11,7 @@ import { compactJson, setAt } from '../../records/edit';
 
 export interface DryRunInputs {
   version?: number;
-  /** A text that runs in place of a version. */
+  /** The source of a script that runs in place of a stored version. */
   script?: string;
   /** The version to compare with; 0 for none. */
   against: number;
@@ -20,7 +20,7 @@ export interface DryRunInputs {
   from: string;
   /** The size of the group for an assignor. */
   members: number;
-  /** JSON text. */
+  /** The module's config, as JSON text. */
   config: string;
 }
 
@@ -77,7 +77,9 @@ export interface Usage {
   topics: string[];
   topic?: string;
   config?: string;
-  /** A processor whose aggregator or stateful module it is, and the text of its document. */
+  /**
+   * A processor that uses the module as its aggregator or stateful module, and the text of its definition.
+   */
   processor?: { name: string; text: string };
 }
 
@@ -117,7 +119,10 @@ export async function activateVersion(module: string, version: number, trial_ms?
   await unwrap(api.POST('/v1/modules/{module}/versions/{version}/activate', { params }));
 }
 
-/** The config must be valid JSON. A stateful module has no dry run of its own: that of a processor tries it. */
+/**
+ * Dry-runs a module. The config must be valid JSON. A stateful module has no dry run of its own, so it runs
+ * in the dry run of a processor.
+ */
 export async function dryRun(module: string, inputs: DryRunInputs, signal?: AbortSignal) {
   const { version, script, against, world, topic, from, config } = inputs;
   const source =

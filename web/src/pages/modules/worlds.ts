@@ -8,7 +8,7 @@ export const WORLDS: Record<string, string> = {
   assignor: 'assigns partitions to the members of a group',
 };
 
-/** What has a result in a dry run. */
+/** For each world, the noun for one input of a dry run. */
 export const INPUT_NOUNS = {
   transform: 'record',
   partitioner: 'record',

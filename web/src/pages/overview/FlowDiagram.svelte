@@ -15,7 +15,10 @@
   const CHANNEL_LENGTH_MIN = 120;
   const BEND_LENGTH = 130;
 
-  /** Topics are in the even columns, processors in the odd ones, and all readers in the last one. */
+  /**
+   * The column of all readers, which is the last. Topics are in the even columns, and processors in the odd
+   * ones.
+   */
   const lastColumn = $derived(
     Math.max(0, ...nodes.filter(({ kind }) => kind !== 'reader').map(({ column }) => column)) + 1,
   );

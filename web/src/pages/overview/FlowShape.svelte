@@ -4,7 +4,7 @@
 <script lang="ts" module>
   export const TOPIC_WIDTH = 200;
 
-  /** Names often differ only at their end, so it removes the middle. */
+  /** Shortens a name by removing its middle, because names often differ only at the end. */
   export function shorten(name: string, length: number): string {
     return name.length > length ? `${name.slice(0, length - 9)}…${name.slice(-8)}` : name;
   }

@@ -15,7 +15,7 @@
   let { topic, children }: { topic: Topic; children?: Snippet } = $props();
 
   const MAP_RECORDS = 1000;
-  /** A topic can be faster than a page. With this lag, the list starts again at the end. */
+  /** The lag above which the list restarts at the end of the topic. A topic can be faster than a page. */
   const LAG_MAX = 100_000;
 
   const name = $derived(topic.name);

@@ -15,7 +15,10 @@
   import Overview from './Overview.svelte';
 
   const resource = new Resource(loadInventory, 3000);
-  /** The first samples of a new broker say nothing about the demo yet. */
+  /**
+   * Whether the demo's records are arriving. The first samples of a new broker say nothing yet, so they count
+   * as yes.
+   */
   const arriving = $derived(!samples.retryAt && (samples.all.length < 3 || topicRate(DEMO_TOPIC) > 0));
 </script>
 

@@ -7,7 +7,7 @@ export const DEMO_TOPIC = 'earthquakes';
 export const DEMO_PROCESSOR = 'quakes-per-network';
 const DEMO_QUEUE = 'reports';
 
-/** Each processor of the demo writes to a topic with its own name. */
+/** The names of the demo's topics and processors. Each processor writes to a topic with its own name. */
 const DEMO_NAMES = [
   DEMO_TOPIC,
   DEMO_PROCESSOR,

@@ -67,7 +67,10 @@ export function topicRate(topic: string): number {
   return samples.rate(topicMetric(topic, 'records_in'));
 }
 
-/** Readers and processors also use topics that the inventory omits. A topic for dead letters may not exist yet. */
+/**
+ * Adds the topics that readers and processors use but the inventory omits. Dead-letter topics are skipped,
+ * because they may not exist yet.
+ */
 function addQuietTopics({ nodes, edges }: Flow, inventory: Inventory) {
   const missing = new Set(edges.flatMap(({ from, to, spillway }) => (spillway ? [] : [from, to])));
   for (const { id } of nodes) missing.delete(id);
@@ -82,7 +85,7 @@ function identify(kind: 'topic' | 'processor' | 'mirror', name: string) {
   return { id: `${kind}/${name}`, kind, name, href: href(`${kind}s`, name) };
 }
 
-/** It has a channel to each of its tables that the flow shows. */
+/** Adds a mirror, with a channel to each of its tables that the flow shows. */
 function addMirror({ nodes, edges }: Flow, mirror: Mirror) {
   const node = identify('mirror', mirror.name);
   const { kind, text } = mirrorStatusOf(mirror);
@@ -146,7 +149,10 @@ function processorEdges({ name, document }: Processor, { id, rate = 0 }: FlowNod
   ];
 }
 
-/** Samples have no rates of queues, so the channel has the rate at which records enter the queue. */
+/**
+ * Adds a queue. Samples have no rates for queues, so its channel shows the rate at which records enter the
+ * queue.
+ */
 function addQueue(flow: Flow, topic: string, queue: Queue) {
   const { name, lag } = queue;
   const id = `queue/${topic}/${name}`;
@@ -157,7 +163,10 @@ function addQueue(flow: Flow, topic: string, queue: Queue) {
   flow.edges.push({ from: `topic/${topic}`, to: id, rate: topicRate(topic) });
 }
 
-/** A group has one node for each of its topics, because it can be stuck in only one of them. */
+/**
+ * Adds a group as the reader of one topic. A group has a node for each of its topics, because it may be stuck
+ * in just one of them.
+ */
 function addGroup(flow: Flow, { name, topic, lag, members }: Reader, stuck: boolean) {
   const id = `group/${topic}/${name}`;
   const rate = samples.rate(groupMetric(name, 'committed'));

@@ -23,22 +23,25 @@ import { isStuck } from '../groups/ladder';
 import { reportOn } from '../groups/report';
 
 export interface Inventory {
-  /** Those in trouble and the busiest ones, by name. */
+  /** The topics that are in trouble and the busiest topics, sorted by name. */
   topics: Topic[];
   /** The busiest topic that has records and is available. */
   busiest?: string;
-  /** Of all topics, except internal ones. */
+  /** The totals over all topics, except internal ones. */
   totals: Schemas['TopicTotals'];
   mirrors: Mirror[];
   processors: Processor[];
   queues: Queue[];
   readers: Reader[];
-  /** Those that were checked. */
+  /** The consumer groups that were checked. */
   groups: Schemas['GroupDescription'][];
   stuck: { group: string; topic: string; partition: number; reason: string }[];
 }
 
-/** Each check is a request, so only the groups with the highest lag are checked: this many with members, and without. */
+/**
+ * The maximum number of groups to check with members, and again without members. Each check is a request, so
+ * only the groups with the highest lag are checked.
+ */
 const CHECKED_GROUPS_MAX = 10;
 
 export async function loadInventory(): Promise<Inventory> {
@@ -75,7 +78,10 @@ export async function loadInventory(): Promise<Inventory> {
   };
 }
 
-/** For a topic that a reader or a processor uses. If the summary omits topics, only the name tells. */
+/**
+ * Whether a topic that a reader or a processor uses is a user's topic. If the summary omits topics, only the
+ * name can tell.
+ */
 export function isUserTopic({ topics, totals }: Schemas['TopicSummary'], topic: string): boolean {
   return (
     (totals.topics > topics.length && !topic.startsWith('__')) || topics.some(({ name }) => name === topic)

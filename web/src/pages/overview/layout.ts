@@ -6,7 +6,7 @@ export interface FlowNode {
   name: string;
   href: string;
   note: string;
-  /** Records per second that it receives; absent if the broker does not measure them. */
+  /** The records per second that the node receives; absent if the broker does not measure them. */
   rate?: number;
   trouble?: 'wait' | 'fail';
 }
@@ -17,7 +17,7 @@ export interface FlowEdge {
   rate: number;
   /** The name of a source or an output. */
   name?: string;
-  /** It carries dead letters or late records. */
+  /** Whether the edge carries dead letters or late records. */
   spillway?: boolean;
 }
 
@@ -30,7 +30,7 @@ export interface PlacedNode extends FlowNode {
   /** The length of the longest path to the node, without cycles. Mirrors are before the first column. */
   column: number;
   row: number;
-  /** The node beside which it was placed. */
+  /** The node beside which this node was placed. */
   parent?: string;
 }
 
@@ -103,7 +103,10 @@ export function placeNodes({ nodes, edges }: Flow, activity: Activity): PlacedNo
   return [...placed.values()];
 }
 
-/** What processors call a topic: on the edges `to` it as an output, and on those `from` it as a source. */
+/**
+ * The names that processors give a topic: as an output on the edges `to` it, and as a source on the edges
+ * `from` it.
+ */
 export function namesAt(edges: FlowEdge[], topic: string, ...ends: ('from' | 'to')[]): string {
   const own = edges.filter((edge) => ends.some((end) => edge[end] === topic));
   return [...new Set(own.flatMap(({ name }) => name ?? []))].join(', ');

@@ -8,7 +8,7 @@ import { LAND_BASE64 } from './land';
 export interface MapPoint {
   x: number;
   y: number;
-  /** The fields of these names, as stored. */
+  /** The record's `magnitude` and `place` fields, as stored. */
   magnitude?: string;
   place?: string;
 }
@@ -18,7 +18,10 @@ export const MAP_HEIGHT = 320;
 
 const CELL_DEGREES = 2.5;
 const CELLS_IN_ROW = 360 / CELL_DEGREES;
-/** The edge of the map is in the Atlantic, so that the Pacific with its earthquakes is in one piece. */
+/**
+ * The longitude of the map's left edge. It is in the Atlantic, so that the Pacific with its earthquakes is in
+ * one piece.
+ */
 const WEST_EDGE = -28;
 const NORTH_EDGE = 86;
 
@@ -29,7 +32,7 @@ export function pointOf(record: StoredRecord): MapPoint | undefined {
   return points.get(record);
 }
 
-/** One path with a dot at each point; it needs round line caps. */
+/** An SVG path with a dot at each point. It needs round line caps. */
 export function dotsPath(dots: MapPoint[]): string {
   return dots.map(({ x, y }) => `M${x.toFixed(1)} ${y.toFixed(1)}h0`).join('');
 }

@@ -16,7 +16,7 @@ export interface Summary {
   reason: string;
   /** The page that explains the problem. */
   href?: string;
-  /** The text of that link, if it is not "See why". */
+  /** The text of the link to `href`, if it is not "See why". */
   linkText?: string;
 }
 
@@ -39,7 +39,10 @@ export function summarize(inventory: Inventory, store?: Store, cluster?: Cluster
   };
 }
 
-/** A processor with a warning still runs, so the warning does not change the title. */
+/**
+ * The link to the processors that have warnings. Such a processor still runs, so a warning does not change
+ * the title.
+ */
 function linkToWarnings({ processors }: Inventory): Pick<Summary, 'href' | 'linkText'> {
   const warned = processors.filter((processor) => causesOf(processor).length > 0);
   if (warned.length === 0) return {};
@@ -49,7 +52,7 @@ function linkToWarnings({ processors }: Inventory): Pick<Summary, 'href' | 'link
   };
 }
 
-/** The worst problem is first. */
+/** Yields the problems, worst first. */
 function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): Generator<Summary> {
   const { topics, processors, queues, stuck } = inventory;
   // At one end of the link, it is the cause of the unavailable partitions.

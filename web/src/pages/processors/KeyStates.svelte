@@ -21,7 +21,7 @@
   const search = $derived(router.query('prefix'));
   const isWhole = $derived(Boolean(router.query('whole')));
   const cursor = $derived(router.query('cursor'));
-  /** The key is in the address as JSON, because it can be empty. */
+  /** The selected key. The URL has it as JSON, because a key can be empty. */
   const chosen = $derived(router.query('key'));
 
   const resource = new Resource(async () => {

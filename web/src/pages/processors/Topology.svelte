@@ -3,7 +3,7 @@
   import StageLine from './StageLine.svelte';
   import { sidesOf, stagesOf, type Pipeline } from './stages';
 
-  /** Without a `rate` it is only a plan, whose stages have no pages to link to. */
+  /** Without a `rate`, the processor is only a plan, whose stages have no pages to link to. */
   let { processor, rate }: { processor: Pipeline; rate?: number } = $props();
 
   const sides = $derived(sidesOf(processor));

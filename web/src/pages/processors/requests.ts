@@ -1,4 +1,4 @@
-// Requests about one processor. Documents and values travel as text, so that they keep their digits.
+// Requests about one processor. Definitions and values travel as text, so that they keep their digits.
 
 import { api, rawBody, unwrap, type Schemas } from '../../api/client';
 import type { operations } from '../../../generated/schema';
@@ -6,7 +6,7 @@ import { setAt } from '../../records/edit';
 import { textAt } from '../../records/json';
 import { parseKeepingValues } from '../../records/response';
 
-/** `text` is the document as it is stored. */
+/** A processor, with its definition in `text` exactly as it is stored. */
 export type Processor = Schemas['Processor'] & { text: string };
 export type StateEntry = Schemas['StateEntry'] & { value_text?: string };
 
@@ -31,7 +31,10 @@ export function resetProcessor(processor: string, body: Schemas['ResetProcessor'
   return unwrap(api.POST('/v1/processors/{processor}/reset', { params: { path: { processor } }, body }));
 }
 
-/** What a dry run does besides running the document. `rules` is JSON; with it, the run is compared with today's rules. */
+/**
+ * The options of a processor's dry run. `rules` is JSON; if it is set, the run is compared with the current
+ * rules.
+ */
 export interface DryRunOptions {
   from?: string;
   signal?: AbortSignal;

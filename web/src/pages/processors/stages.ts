@@ -26,13 +26,13 @@ export interface Stage {
   name: string;
   note: string;
   link?: string;
-  /** It is a source or the sink. */
+  /** Whether the stage is a source or the sink. */
   isTopic?: boolean;
-  /** More sources or outputs, which stand beside this one. */
+  /** Further sources or outputs, which are drawn beside this stage. */
   others?: Stage[];
-  /** How many records it has passed on. */
+  /** How many records the stage has passed on. */
   count?: number;
-  /** Records that leave the stream here. */
+  /** The records that leave the stream at this stage. */
   spills?: { count: number; text: string; link: string; failed?: boolean }[];
 }
 
@@ -48,7 +48,7 @@ export const FILTER_TESTS: Record<string, string> = {
 /** What the pointers of a new key can point into. The first is the broker's default. */
 export const KEY_SOURCES = { value: 'the value', key: 'the key' };
 
-/** The stage of a query that writes this topic for the next stage; `undefined` for other topics. */
+/** The name of the query stage that writes this topic for the next stage; `undefined` for other topics. */
 export function stageThatWrites(topic: string): string | undefined {
   return /^__processor\.(.+)\.rows$/.exec(topic)?.[1];
 }
@@ -70,7 +70,7 @@ export function outputsOf({ sink, steps, stateful }: Document): End[] {
   return [{ topic: sink.topic }, ...named.map(([name, { topic }]) => ({ name, topic }))];
 }
 
-/** The topics with the rules of the modules, each once. */
+/** The distinct topics that hold the rules of the modules. */
 export function rulesTopicsOf({ steps, inputs, join, after, stateful }: Document): string[] {
   const sides = join ? [join.left, join.right] : [];
   const parts = [
@@ -83,7 +83,10 @@ export function rulesTopicsOf({ steps, inputs, join, after, stateful }: Document
   return [...new Set(modules.flatMap((module) => module?.rules_topic ?? []))];
 }
 
-/** From the sources to the sink. With a join they begin there, and `sidesOf` has what comes before. */
+/**
+ * The stages from the sources to the sink. If there is a join, they begin at the join, and `sidesOf` returns
+ * what comes before.
+ */
 export function stagesOf(processor: Pipeline): Stage[] {
   const { name, document, tasks } = processor;
   if (processor.query?.materialized) return stagesOfView(processor);
@@ -131,7 +134,10 @@ export function sidesOf(processor: Pipeline): Record<'left' | 'right', Stage[]> 
   );
 }
 
-/** The stage after this one in the list of its query. In a tree, a later one may read its rows. */
+/**
+ * The next stage in the list of the processor's query. If the stages form a tree, a later stage may be the
+ * one that reads this stage's rows.
+ */
 export function nextStage({ name, query }: Pick<Pipeline, 'name' | 'query'>): string | undefined {
   return query?.stages[query.stages.indexOf(name) + 1];
 }
@@ -169,8 +175,8 @@ export function statusOf({
 }
 
 /**
- * The texts of all warnings. A dry run has only one text, in which each cause begins with its count; after other semicolons comes the
- * remedy of the same cause.
+ * The messages of all warnings. A dry run has only one string, in which each cause begins with its count. Any
+ * other semicolon introduces the remedy for the same cause.
  */
 export function causesOf({
   warning,
@@ -180,7 +186,10 @@ export function causesOf({
   return [...new Set(causes)];
 }
 
-/** How far a timer is from the stream time of its task. The broker does not name the task, so that can be a range. */
+/**
+ * Describes how far a timer is from the stream time of its task. The broker does not name the task, so the
+ * distance can be a range.
+ */
 export function describeDistance(timer: number, streamTimes: number[]): string {
   if (streamTimes.length === 0) return '';
   const least = timer - Math.max(...streamTimes);
@@ -194,7 +203,7 @@ function describeOffset(ms: number, format: (ms: number) => string): string {
   return `${format(Math.abs(ms))} ${ms < 0 ? 'before' : 'after'}`;
 }
 
-/** Without tasks, the count is not known. */
+/** Sums a count over the tasks. Without tasks, the count is unknown. */
 function countIn(tasks: Task[], count: (task: Task) => number): number | undefined {
   return tasks.length > 0 ? sum(tasks, count) : undefined;
 }
@@ -203,7 +212,7 @@ function readsGroups({ topic }: Task): boolean {
   return topic.startsWith('__processor.') && !stageThatWrites(topic);
 }
 
-/** The document of a materialized view has no steps, and may have no source. */
+/** The stages of a materialized view, whose definition has no steps and may have no source. */
 function stagesOfView(processor: Pipeline): Stage[] {
   const { document, tasks } = processor;
   const sources = document.sources.length > 0 ? [describeSources(document, tasks)] : [];
@@ -211,7 +220,10 @@ function stagesOfView(processor: Pipeline): Stage[] {
   return [...sources, { name: 'materialized view', note: 'changed rows', count }, describeSink(processor)];
 }
 
-/** Sources share one box, unless one of them has a name, a key or a time of its own. */
+/**
+ * Describes the sources as a stage. They share one box, unless one of them has a name, a key or a time of its
+ * own.
+ */
 function describeSources(document: Document, readers: Task[]): Stage {
   const { sources } = document;
   const all = describeSource(
@@ -281,7 +293,7 @@ function describeSide(processor: Pipeline, join: Join, side: 'left' | 'right'): 
   ];
 }
 
-/** The steps of all inputs share one box. */
+/** Describes a union as a stage. The steps of all its inputs share one box. */
 function describeUnion(inputs: Document['inputs'] = []): Stage[] {
   const notes = inputs.map(({ steps = [] }) =>
     steps.map((step) => describeStep(step, '').note).join(', then '),
@@ -297,7 +309,9 @@ function describeJoin({ kind = 'inner', left, right, before_ms, after_ms }: Join
   return { name: `${kind} join`, note: `${left.on ?? 'key'} = ${right.on ?? 'key'}${within}` };
 }
 
-/** `text` is the JSON of the steps, and `tasks` count them. */
+/**
+ * Describes each step as a stage. `text` is the JSON of the steps, and `tasks` provide their record counts.
+ */
 function describeSteps(steps: Document['steps'] = [], text = '', tasks: Task[]): Stage[] {
   return steps.map((step, index) => ({
     ...describeStep(step, textAt(text, `/${index}`) ?? ''),

@@ -12,13 +12,13 @@ import {
   type StoredRecord,
 } from '../../records/payload';
 
-/** `optional` is text, but null if it is empty. */
+/** How the text of a `DraftPart` is sent. `optional` is like `text`, but sends null if the text is empty. */
 export type Encoding = 'json' | 'optional' | 'text' | 'base64' | 'null';
 
 export interface DraftPart {
   encoding: Encoding;
   text: string;
-  /** Of a copied key or value that has a schema: the text and the bytes as they were read. */
+  /** The text and the bytes as they were read, if this is a copied key or value that has a schema. */
   decoded?: { text: string; base64: string; schemaId: number; message?: string };
 }
 
@@ -49,7 +49,7 @@ export function newDraft(): Draft {
   };
 }
 
-/** A draft that stores the same bytes again. */
+/** Copies a record into a draft that stores the same bytes again. */
 export function draftOf(record: StoredRecord): Draft {
   const key = withSchema(partOf(keyOf(record)), record, 'key');
   const value = withSchema(partOf(valueOf(record)), record, 'value');
@@ -77,7 +77,7 @@ export function toCurl(origin: string, topic: string, body: string): string {
   return `curl ${quoteForShell(url)} \\\n  -H 'Content-Type: application/json' \\\n  -d ${quoteForShell(body)}`;
 }
 
-/** `crypto.randomUUID` does not exist on plain HTTP beyond loopback. */
+/** Returns a random UUID. `crypto.randomUUID` is not available over plain HTTP, except on loopback. */
 export function randomUuid(): string {
   return 'xxxxxxxx-xxxx-4xxx-8xxx-xxxxxxxxxxxx'.replace(/x/g, () => randomInteger(0, 15).toString(16));
 }

@@ -5,7 +5,10 @@ import { formatCount } from '../../format';
 import { readPieces } from '../../records/file';
 import { jsonError, readFields } from '../../records/json';
 
-/** `records` goes to the route `records`. The others are formats of the route `values`. */
+/**
+ * The file formats, with their labels. `records` goes to the route `records`, and the others are formats of
+ * the route `values`.
+ */
 export const FORMATS = {
   json: 'JSON values',
   array: 'The elements of a JSON array',
@@ -16,22 +19,25 @@ export const FORMATS = {
 
 export type Format = keyof typeof FORMATS;
 
-/** Whole lines of a file. */
+/** A run of whole lines of a file, which is sent in one request. */
 export interface FilePart {
   text: string;
-  /** From 1. Empty lines also count. */
+  /** The number of the part's first line in the file, counted from 1. Empty lines also count. */
   firstLine: number;
   /** The bytes of the file that were read so far. */
   bytes: number;
 }
 
-/** A line break also counts, so a part has fewer values than a request may have. */
+/** The target size of a part. Line breaks also count, so a part has fewer values than a request may have. */
 const PART_CHARACTERS = 96 * 1024;
 const PART_CHARACTERS_MAX = 64 * 1024 * 1024;
 const RECORD_FIELD =
   /^((key|value)(_base64|_schema_id|_message|_error)?|value_text|headers|timestamp|topic|partition|offset|timestamp_type)$/;
 
-/** `start` is the start of the file's text; empty if the browser cannot read it. */
+/**
+ * Guesses the format of a file from its name and the `start` of its text, which is empty if the browser
+ * cannot read it.
+ */
 export function guessFormat(name: string, start: string): Format {
   const extension = /\.(\w+)(\.gz|\.zst)?$/i.exec(name)?.[1]?.toLowerCase() ?? '';
   const [first = '', second] = start.trim().split('\n', 2);
@@ -42,7 +48,10 @@ export function guessFormat(name: string, start: string): Format {
   return ['txt', 'log'].includes(extension) && !/^\s*\[\s*\{/.test(start) ? 'text' : 'array';
 }
 
-/** An array has no line at which a value of the file ends, and the first rows of a table decide how all are read. */
+/**
+ * Whether a file can be cut into parts. A JSON array cannot, because it is one value to its last line. CSV
+ * cannot, because its first rows decide how all rows are read.
+ */
 export function canCut(format: Format, start: string): boolean {
   return start !== '' && format !== 'csv' && (format !== 'array' || !start.trimStart().startsWith('['));
 }
@@ -75,7 +84,7 @@ export async function* readParts(
 }
 
 /**
- * The text with empty lines in place of the rejected ones, whose numbers count from 1. `undefined` unless each other line is a
+ * Blanks the rejected lines, whose numbers count from 1. Returns `undefined` unless every remaining line is a
  * value by itself: the rest of an indented value must not be stored.
  */
 export function withoutLines(text: string, rejected: ReadonlySet<number>): string | undefined {
@@ -83,7 +92,7 @@ export function withoutLines(text: string, rejected: ReadonlySet<number>): strin
   return lines.some((line) => line.trim() && jsonError(line)) ? undefined : lines.join('\n');
 }
 
-/** A message of the broker about a part, with the line numbers of the file. */
+/** Rewrites the line numbers in a broker message about a part to those of the file. */
 export function shiftLines(message: string, firstLine: number): string {
   return message.replace(/(?<=\blines? |\blines \d+ to )\d+/g, (line) =>
     String(Number(line) + firstLine - 1),

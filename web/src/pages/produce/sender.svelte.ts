@@ -13,15 +13,17 @@ export class Sender extends Action implements Tally {
   topic = $state<string>();
   stored = $state(0);
   rejected = $state(0);
-  /** The first rejected records. */
+  /** The reasons for the first rejected records. */
   rejections = $state<string[]>([]);
   notes = $state<string[]>([]);
-  /** From 0 to 1. */
+  /** The progress, from 0 to 1. */
   progress = $state(0);
   last = $state.raw<Schemas['Placement']>();
   stopped = $state(false);
 
-  /** Without `perSecond` it sends as fast as the broker responds. */
+  /**
+   * Sends `total` records made from a draft. Without `perSecond`, it sends as fast as the broker responds.
+   */
   async sendDraft(topic: string, draft: Draft, total: number, perSecond?: number | null): Promise<void> {
     const batchMax = Math.ceil(BATCH_CHARACTERS / encodeBody(draft, 1, 1).length);
     const startedAt = performance.now();

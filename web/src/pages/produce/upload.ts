@@ -19,22 +19,25 @@ export interface Upload {
   options: Query;
 }
 
-/** Gets the results while the file is sent. */
+/** Collects the results while the file is sent. */
 export interface Tally {
   stored: number;
-  /** From 0 to 1. */
+  /** The progress, from 0 to 1. */
   progress: number;
   readonly stopped: boolean;
   /** Counts the results of a request. `describe` names the record with an index. */
   count: (records: Schemas['Placement'][], describe: (index: number) => string) => void;
   reject: (reason: string) => void;
-  /** Gets what the broker has decided while it read a table. */
+  /** Receives a note on what the broker decided while it read a table. */
   note: (text: string) => void;
 }
 
 /** The default of `--max-body-bytes`. */
 const BODY_BYTES_MAX = 16 * 1024 * 1024;
-/** With more invalid lines in one request, the file or an option is wrong as a whole. */
+/**
+ * The maximum number of invalid lines to skip in one request. With more, the file or an option is wrong as a
+ * whole.
+ */
 const SKIPPED_LINES_MAX = 99;
 const ATTEMPTS = 4;
 const RETRY_MS = 1000;
@@ -61,7 +64,10 @@ export async function sendFile(upload: Upload, tally: Tally): Promise<void> {
   }
 }
 
-/** The broker stores all values of a request or none. If it rejects single lines of NDJSON, they are left out. */
+/**
+ * Sends values, of which the broker stores all or none. If the broker rejects single lines of NDJSON, the
+ * request is repeated without them.
+ */
 async function sendValues(upload: Upload, original: Blob | string, firstLine: number, tally: Tally) {
   const rejected = new Map<number, string>();
   let body = original;
@@ -86,7 +92,10 @@ async function sendValues(upload: Upload, original: Blob | string, firstLine: nu
   tally.count(answer.records, (index) => `Value ${formatCount(index + 1)}, counted from line ${firstLine}`);
 }
 
-/** The result of each value. With its key, a retry stores only the values that an unavailable partition has missed. */
+/**
+ * Posts values, and returns the result of each. Thanks to the idempotency key, a retry stores only the values
+ * that an unavailable partition has missed.
+ */
 async function postValues({ topic, format, options }: Upload, body: Blob | string) {
   // The browser sends a text as UTF-8, whatever the file had.
   const query = { ...options, format, ...(typeof body === 'string' && { encoding: undefined }) };
@@ -139,7 +148,10 @@ function rejectedLines(error: unknown): [line: number, reason: string][] {
   });
 }
 
-/** The error of the request that begins in `firstLine`, with the line numbers of the file and with what is missing. */
+/**
+ * Rewrites the error of the request that begins at `firstLine`: it gets the line numbers of the file, and
+ * says what was not stored.
+ */
 function explain(error: unknown, firstLine: number): ApiError {
   const { message, problem } = ApiError.from(error);
   const missing = firstLine === 1 ? 'Nothing' : `From line ${firstLine} on, nothing`;
@@ -151,7 +163,10 @@ function explain(error: unknown, firstLine: number): ApiError {
   return new ApiError(`${effect}: ${reword(message, firstLine)}${advice}`, problem && { ...problem, errors });
 }
 
-/** The broker names a remedy as a parameter, like `?header_line=N`. On this page it is a field. */
+/**
+ * Adapts a broker message to this page. The broker names a remedy as a parameter, like `?header_line=N`,
+ * which is a form field here.
+ */
 function reword(message: string, firstLine: number): string {
   return shiftLines(message, firstLine).replace(
     /; \?(\w+)=(\S+)/g,

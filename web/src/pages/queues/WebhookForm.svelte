@@ -18,7 +18,7 @@
     queue: string;
     /** The webhook as JSON text; empty for a new one. */
     stored: string;
-    /** It gets the secret, if the broker has generated one. */
+    /** Called after saving, with the secret if the broker has generated one. */
     onsave: (secret?: string) => void;
   }
   let { queue, stored, onsave }: Props = $props();

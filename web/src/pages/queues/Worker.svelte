@@ -69,7 +69,7 @@
     return OUTCOMES[action];
   }
 
-  /** The buttons for the record disappear, so the focus moves to the one that stays. */
+  /** Forgets the record. Its buttons disappear, so the focus moves to the receive button, which stays. */
   function forget() {
     record = undefined;
     void tick().then(() => receiveButton?.focus());

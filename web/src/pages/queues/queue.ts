@@ -9,7 +9,7 @@ export const LOCK_DURATION = 'share.record.lock.duration.ms';
 
 export const ORDERS = { none: 'none: the most parallel work', key: 'by key: one record of a key at a time' };
 
-/** `text` is for lists, and `title` for the top of a page. */
+/** The status of a queue. `text` is for lists, and `title` for the top of a page. */
 export function statusOf({ name, paused, waiting, lag, locked }: Queue) {
   if (paused) return { kind: 'waiting', text: 'paused', title: `${name} is paused` } as const;
   if (waiting) return { kind: 'waiting', text: 'waiting', title: `Delivery of ${name} waits` } as const;

@@ -30,7 +30,10 @@
 
   const limit = $derived(parseLimit(text, true));
 
-  /** The summary omits topics that the user may not describe, so their sum could be too low. */
+  /**
+   * The local bytes of the topics with a prefix. `undefined` unless the user may describe them all, because
+   * the summary omits the others and its total could be too low.
+   */
   async function usedBy(start: string): Promise<number | undefined> {
     if (!session.mayAll('describe', 'topic', start)) return undefined;
     return (await summarizeTopics({ prefix: start, limit: 0 })).totals.local_bytes;

@@ -9,7 +9,7 @@ export interface Metric {
   value: number;
 }
 
-/** Their sum over all labels means nothing. */
+/** Matches the metrics whose sum over all labels is meaningless. */
 const WITHOUT_SUM = /_(catch_up_seconds|loss_in_seconds|build_info|start_time_seconds|module_counter_total)$/;
 
 /** Rewrites of a metric's name, in order, that turn it into a label. */
@@ -67,7 +67,7 @@ export function formatMetric({ name, value }: Metric): string {
   return name.includes('_bytes') ? formatBytes(value) : formatRate(value);
 }
 
-/** Gauges that are above zero only if something is wrong. */
+/** Whether a metric shows a problem: it is above zero, and is a gauge that is zero while all is well. */
 export function isFault({ name, value }: Metric): boolean {
   return (
     value > 0 &&

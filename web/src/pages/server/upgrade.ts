@@ -8,7 +8,10 @@ interface Levels {
   nodes: { id: number; feature_level?: number; pending_level?: number }[];
 }
 
-/** What an upgrade waits for. Undefined if there is none, or if the levels may be out of date. */
+/**
+ * Describes what an upgrade waits for. `undefined` if there is no upgrade, or if the feature levels may be
+ * out of date.
+ */
 export function describeUpgrade({ feature_level: level, warning, nodes }: Levels): string | undefined {
   const older = nodes
     .filter((node) => (node.pending_level ?? node.feature_level) === level)

@@ -14,7 +14,9 @@
   const cost = $derived(lastText('/row/cost'));
   const advice = $derived(lastText('/row/advice'));
 
-  /** Only the last stage of a `SELECT` has these texts. */
+  /**
+   * The string at a pointer in the last row of the plan. Only the last stage of a `SELECT` has these strings.
+   */
   function lastText(pointer: string): string | null {
     return JSON.parse(textAt(rows.at(-1)?.line ?? '{}', pointer) ?? 'null') as string | null;
   }

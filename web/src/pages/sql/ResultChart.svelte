@@ -21,7 +21,7 @@
 
   const NAMES = { lines: 'Lines', bars: 'Bars', number: 'Number', rows: 'Rows only' };
 
-  /** It follows `result` at the pace of the draws. */
+  /** The result that the chart shows. It follows `result` at the pace of the draws. */
   let drawn = $state.raw(untrack(() => result));
   let mayDraw = $state(true);
   let timer: number | undefined;

@@ -18,7 +18,10 @@
   let height = $state(0);
   let scrollTop = $state(0);
   let selectedId = $state<Row['id']>();
-  /** What the rows on the screen have shown about each column. A column only grows, so that the table stays calm. */
+  /**
+   * The width and alignment of each column, learned from the rows shown so far. A column only grows, so that
+   * the table does not jump.
+   */
   const looks: { width: number; isNumeric?: boolean }[] = [];
   const parsed = new WeakMap<Row, Cell[]>();
   let newest = 0;
@@ -70,7 +73,10 @@
     viewport.scrollIntoView({ block: 'nearest' });
   }
 
-  /** A cell is created again when its value changes, and also when it scrolls into view. */
+  /**
+   * Highlights a cell only if its row has just arrived. A cell is created again when its value changes, but
+   * also when it scrolls into view.
+   */
   function markIfFresh(cell: HTMLElement, { arrivedAt = 0 }: Row) {
     if (Date.now() - arrivedAt < FRESH_MS) cell.classList.add('fresh');
   }

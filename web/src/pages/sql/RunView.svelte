@@ -17,7 +17,10 @@
 
   let { run, isPlan }: { run: Run; isPlan: boolean } = $props();
 
-  /** A push query is often a few records behind, and the bar would flicker. */
+  /**
+   * The largest lag for which a push query that has caught up shows no progress bar. Such a query is often a
+   * few records behind, and the bar would flicker.
+   */
   const LIVE_LAG_MAX = 1000;
 
   const { result, error, state } = $derived(run);

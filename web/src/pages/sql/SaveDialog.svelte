@@ -9,7 +9,7 @@
 
   interface Props {
     query: string;
-    /** What the result probably is. */
+    /** The kind of object that the query probably creates. */
     kind: Schemas['SqlKind'] | 'materialized view';
     from?: string;
     onsaved: (lines: Schemas['SqlLine'][]) => void;

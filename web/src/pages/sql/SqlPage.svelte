@@ -21,9 +21,9 @@
   import { isQuery, lastStatement, rangeOf, withoutLive } from './text';
 
   const STARTS = { earliest: 'the beginning', 'tail:100': 'the last 100 records', latest: 'now' };
-  /** Proxies reject longer addresses. */
+  /** The maximum length of the page's URL. Proxies reject longer ones. */
   const ADDRESS_LENGTH_MAX = 8000;
-  /** Browsers limit how often a page may change its address. */
+  /** The delay before the URL is updated. Browsers limit how often a page may change its URL. */
   const ADDRESS_DELAY_MS = 400;
 
   const catalog = new Resource(loadCatalog, 15_000);
@@ -32,7 +32,10 @@
   let text = $state('');
   /** The text in the address, if this page has put it there. */
   let written: string | undefined;
-  /** `text` is that of the editor at the start, and `shift` leads from a place in the request to its place there. */
+  /**
+   * The current run. `text` is the editor's text when the run started, and `shift` converts a position in the
+   * request to one in that text.
+   */
   let current = $state.raw<{ run: Run; text: string; shift: number; isPlan: boolean }>();
   let saved = $state.raw<Schemas['SqlLine'][]>([]);
   let saving = $state(false);
@@ -91,7 +94,7 @@
     show({ run: new Run({ sql, from }), text, shift, isPlan });
   }
 
-  /** Only the last statement is sent, because the broker would run the others. */
+  /** Explains the last statement. Only that statement is sent, because the broker would run the others. */
   function explain() {
     const prefix = last.words[0] === 'EXPLAIN' ? '' : 'EXPLAIN ';
     start(prefix + last.text, last.from - prefix.length);

@@ -1,4 +1,4 @@
-// The names that a text of SQL can use, for the list beside the editor and for completion.
+// The names that SQL can refer to, for the list beside the editor and for completion.
 
 import { session } from '../../state/session.svelte';
 import { runStatement } from './requests';
@@ -6,7 +6,7 @@ import { quoteName } from './text';
 
 export interface Source {
   name: string;
-  /** A view has none. */
+  /** The topic behind the source. A view has none. */
   topic?: string;
   kind: 'stream' | 'table' | 'materialized view' | 'view' | 'topic';
 }
@@ -18,11 +18,14 @@ export interface SourceColumn {
 }
 
 export interface Catalog {
-  /** A topic is left out if a stream, a table or a view has its name. */
+  /** All sources. A topic is left out if a stream, a table or a view has its name. */
   sources: Source[];
   queries: { name: string; state: 'RUNNING' | 'PAUSED' | 'FAILED' }[];
   functions: { name: string; signatures: string[]; description: string }[];
-  /** Asks the broker once for each source. There are no columns without the permission to read its topic. */
+  /**
+   * Reads the columns of a source, asking the broker once for each. There are no columns without the
+   * permission to read the source's topic.
+   */
   columnsOf: (source: Source) => Promise<SourceColumn[]>;
 }
 

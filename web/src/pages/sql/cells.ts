@@ -6,7 +6,7 @@ import { cellText } from '../topic/columns';
 import type { Row } from './result';
 
 export interface Cell {
-  /** A `mark` stands for a value without text, and looks unlike any text. */
+  /** The kind of cell. A `mark` stands for a value without text, and looks unlike any string. */
   kind: 'text' | 'number' | 'mark';
   text: string;
 }
@@ -35,7 +35,7 @@ function toCell(json: string, type: string): Cell {
   };
 }
 
-/** In UTC. A time beyond the year 9999 stays a number. */
+/** Formats the value of a time column in UTC. A time beyond the year 9999 stays a number. */
 function formatTime(json: string, type: string): string | undefined {
   if (!['TIMESTAMP', 'DATE', 'TIME'].includes(type) || !/^-?\d+$/.test(json)) return undefined;
   const utc = formatUtc(Number(json) * (type === 'DATE' ? DAY_MS : 1));

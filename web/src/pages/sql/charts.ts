@@ -28,7 +28,7 @@ export function chartData(result: Result, sql: string): Data {
   };
 }
 
-/** HTML that works in an empty file. */
+/** The HTML that embeds the chart. It works in an otherwise empty file. */
 export function embeddingHtml(embedding: Embedding): string {
   const { url, sql, from, kind, value, needsTicket } = embedding;
   const id = nameOf(embedding);
@@ -68,7 +68,7 @@ export function ticketRoute(embedding: Embedding): string {
   ].join('\n');
 }
 
-/** The names differ, so that the charts of two queries can be on one page. */
+/** Derives a name from the chart's query and options, so that the charts of two queries can share a page. */
 function nameOf({ sql, from, kind, value }: Embedding): string {
   const text = JSON.stringify([sql, from, kind, value]);
   const hash = [...text].reduce((sum, it) => (sum * 31 + it.charCodeAt(0)) % 36 ** 4, 0);
@@ -79,7 +79,7 @@ function membersOf(options: Record<string, string | undefined>): string[] {
   return Object.entries(options).flatMap(([name, text]) => (text ? `${name}: ${quote(text)}` : []));
 }
 
-/** A row is scanned once, and only if a chart needs it. */
+/** Returns the cells of a row. The row is scanned once, and only if a chart needs it. */
 function readLazily(row: Row): Cells {
   let cells = known.get(row);
   if (cells) return cells;
@@ -92,7 +92,7 @@ function readLazily(row: Row): Cells {
   return cells;
 }
 
-/** A string of JavaScript that cannot end its `script` element. */
+/** Quotes text as a JavaScript string literal that cannot end its `script` element. */
 function quote(text: string): string {
   const mark = /['\n]/.test(text) ? '`' : "'";
   const escaped = text

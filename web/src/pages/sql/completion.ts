@@ -1,4 +1,4 @@
-// Which names and words fit at a place in a text of SQL.
+// SQL completion: which names and keywords fit at the cursor.
 
 import type { Completion } from '@codemirror/autocomplete';
 import type { Catalog, Source, SourceColumn } from './catalog';
@@ -36,8 +36,8 @@ const FORMATS = new Map([
 ]);
 
 /**
- * The options replace the text between `from` and the cursor. There are none in comments and numbers, and in a string
- * only the formats.
+ * Suggests completions, which replace the text between `from` and the cursor. There are none in comments and
+ * numbers, and only the formats in a string.
  */
 export async function suggest(
   text: string,

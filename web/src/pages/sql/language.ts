@@ -17,7 +17,10 @@ const DIALECT = SQLDialect.define({
   identifierQuotes: '"`',
 });
 
-/** The library takes each `#` for a comment, so it gets a text with another symbol in operators such as `#>>`. */
+/**
+ * The SQL language for CodeMirror. The library takes each `#` for a comment, so it parses a copy of the text
+ * with another symbol in operators such as `#>>`.
+ */
 export const LANGUAGE = DIALECT.language.configure({
   wrap(parse, input, _fragments, ranges) {
     const text = input.read(0, input.length);

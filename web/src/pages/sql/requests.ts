@@ -4,7 +4,7 @@ import { api, ApiError, unwrap, type Schemas } from '../../api/client';
 
 const LINE_FEED = 10;
 
-/** The lines of the response as they arrive, in batches. It throws an `ApiError` if the request fails. */
+/** Yields the lines of the response in batches as they arrive. Throws an `ApiError` if the request fails. */
 export async function* streamLines(
   body: Schemas['SqlRequest'],
   signal: AbortSignal,
@@ -13,7 +13,10 @@ export async function* streamLines(
   if (stream) yield* splitLines(stream);
 }
 
-/** Each line is decoded by itself: a part of a longer string would keep all of that string in memory. */
+/**
+ * Splits a stream into lines. Each line is decoded by itself, because a substring would keep all of the
+ * longer string in memory.
+ */
 export async function* splitLines(stream: ReadableStream<Uint8Array>): AsyncGenerator<string[]> {
   const reader = stream.getReader();
   const decoder = new TextDecoder();
@@ -35,7 +38,10 @@ export async function* splitLines(stream: ReadableStream<Uint8Array>): AsyncGene
   }
 }
 
-/** All lines of a short response. Not for queries, whose rows would lose digits. */
+/**
+ * Runs a statement, and returns all lines of its short response. Do not use it for queries, whose rows would
+ * lose digits.
+ */
 export async function runStatement(body: Schemas['SqlRequest']): Promise<Schemas['SqlLine'][]> {
   const { lines } = await unwrap(api.POST('/v1/sql', { body, headers: { Accept: 'application/json' } }));
   const problem = lines.at(-1)?.problem;

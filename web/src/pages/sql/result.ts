@@ -9,27 +9,30 @@ const WARNINGS_MAX = 20;
 const WINDOWED_KEY = /"window_end":-?\d+}$/;
 
 export interface Row {
-  /** The key in a table that changes, and else the number of the row. */
+  /** The row's key if the result is a table that changes, and otherwise its row number. */
   id: string | number;
   line: string;
-  /** When it arrived, if it is a change or a new record. */
+  /** When the row arrived, if it is a change or a new record. */
   arrivedAt?: number;
 }
 
 export interface Result {
-  /** The statements without rows. */
+  /** The `done` lines of the statements that return no rows. */
   done: Schemas['SqlLine'][];
-  /** Absent if no statement returns rows. */
+  /** The kind of the result; absent if no statement returns rows. */
   kind?: Schemas['SqlKind'];
   push: boolean;
   /** Whether the query begins with `LIVE`, so that its rows come in versions. */
   live: boolean;
   /** The value of `NOW()` in the version. */
   asOf?: number;
-  /** For how long the next version has been due. */
+  /** How long the next version has been overdue. */
   ageMs: number;
   columns: Schemas['SqlColumn'][];
-  /** In the order of their arrival, or of their version. A push query of a stream has the newest first. */
+  /**
+   * The rows, in order of arrival or in the order of their version. A push query of a stream has the newest
+   * first.
+   */
   rows: Row[];
   /** Whether rows are missing because of the limits. */
   isCut: boolean;
@@ -65,7 +68,7 @@ export class ResultBuilder {
   #next = 0;
   #oldest = 0;
 
-  /** Throws the problem of a `problem` line. */
+  /** Adds a line of the response. For a `problem` line, it throws the problem. */
   add(text: string, now: number): void {
     const line = JSON.parse(text) as Schemas['SqlLine'];
     if (this.#facts.live && ['columns', 'row', 'delete'].includes(line.type))
@@ -144,7 +147,10 @@ export class ResultBuilder {
     }
   }
 
-  /** Old records and old windows make room for new ones. Any other result keeps the rows that it has. */
+  /**
+   * Chooses the row to drop at the limit. Old records and old windows make room for new ones. Any other
+   * result keeps the rows that it has.
+   */
   #idToDrop(added: Row['id']): Row['id'] {
     if (isNewestFirst(this.#facts)) return this.#oldest++;
     const isWindow = typeof added === 'string' && WINDOWED_KEY.test(added);

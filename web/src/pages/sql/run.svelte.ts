@@ -5,7 +5,10 @@ import { streamLines } from './requests';
 import { ResultBuilder, type Result } from './result';
 import { divideAt, rangeOf } from './text';
 
-/** The page does not read while it waits for the next draw, so a fast query is slowed down at the broker. */
+/**
+ * The pause between two draws. The page does not read during the pause, which applies backpressure to a fast
+ * query at the broker.
+ */
 const DRAW_MS = 30;
 
 /** An `UPDATE` or a `DELETE` that has a warning, and waits for the user. */
@@ -16,7 +19,7 @@ export interface Question {
 }
 
 export class Run {
-  /** `undefined` until the broker has planned the last statement. */
+  /** The result so far; `undefined` until the broker has planned the last statement. */
   result = $state.raw<Result>();
   error = $state.raw<ApiError>();
   question = $state.raw<Question>();
@@ -45,7 +48,10 @@ export class Run {
     if (!signal.aborted && this.state === 'running') this.state = 'ended';
   }
 
-  /** The statements before a suspicious one have run, so the next requests have only that one and the rest. */
+  /**
+   * Runs the statements, and asks the user about each suspicious change. The statements before that change
+   * have already run, so the next requests have only the change and the rest.
+   */
   async #runStatements() {
     let sql: string | undefined = this.request.sql;
     while (sql !== undefined) {

@@ -1,9 +1,9 @@
-// What the page needs to know about a text of SQL: its words, its last statement, its sources, and the place of an
-// error. Only the broker parses it.
+// What the page needs to know about SQL text: its words, its last statement, its sources, and the position of
+// an error. Only the broker parses it.
 
 import type { Schemas } from '../../api/client';
 
-/** A part of a text, in UTF-16 units. */
+/** A range of a string, in UTF-16 code units. */
 export interface Range {
   from: number;
   to: number;
@@ -14,7 +14,7 @@ export interface Token extends Range {
   text: string;
 }
 
-/** A name must have quotes if it is one of these. */
+/** The reserved words, which must be quoted to be used as names. */
 export const RESERVED = (
   'AND ARRAY AS BETWEEN CASE DISTINCT ELSE EMIT FALSE FROM GROUP HAVING IN IS JOIN LIKE LIMIT NOT NULL ON OR ORDER ' +
   'PARTITION SELECT THEN TRUE WHEN WHERE WINDOW'
@@ -22,7 +22,7 @@ export const RESERVED = (
 
 const TOKEN =
   /(?<comment>(?:--|#)[^\n]*|\/\*[^]*?(?:\*\/|$))|(?<string>(?:'[^']*'?)+|(?<quote>\$\w*\$)[^]*?(?:\k<quote>|$))|(?<quoted>(?:"[^"]*"?)+|(?:`[^`]*`?)+)|(?<word>[\p{L}\p{N}_]+)|\S/gu;
-/** After a value, these operators of PostgreSQL start no comment. */
+/** Matches the PostgreSQL operators that begin with `#`. After a value, they do not start a comment. */
 const HASH_OPERATOR = /^#(?:>>?|-|=)(?![#>=-])/;
 const KINDS = ['comment', 'string', 'quoted', 'word'] as const;
 const NO_ALIASES = [
@@ -65,7 +65,7 @@ export function splitStatements(tokens: Token[]): Token[][] {
   return statements.filter((statement) => statement.length > 0);
 }
 
-/** `words` are its keywords and plain names, in upper case. */
+/** Finds the last statement of a text. `words` are its keywords and plain names, in upper case. */
 export function lastStatement(text: string): { from: number; text: string; words: string[] } {
   const tokens = splitStatements(scan(text)).at(-1) ?? [];
   const from = tokens[0]?.from ?? 0;
@@ -77,7 +77,7 @@ export function isQuery({ words }: { words: string[] }): boolean {
   return ['SELECT', 'WITH', 'LIVE'].includes(words[0] ?? '');
 }
 
-/** The text of a query, which must begin with its first word. */
+/** Removes a leading `LIVE` from a query. The text must begin with the query's first word. */
 export function withoutLive(query: string): string {
   return query.replace(/^live\b\s*/i, '');
 }
@@ -121,8 +121,9 @@ export function rangeOf(text: string, problem?: Partial<Schemas['Problem']>): Ra
 }
 
 /**
- * Two texts: the statement in `range` alone, and the statements after it, if there are any. These keep the last `SET`
- * before them. All else becomes spaces, so that an error has the same line and column as in the whole text.
+ * Splits a text into the statement in `range` and the statements after it, if there are any. The latter keep
+ * the last `SET` before them. All else becomes spaces, so that an error has the same line and column as in
+ * the whole text.
  */
 export function divideAt(text: string, range: Range): { statement: string; rest: string | undefined } {
   const statement = blank(text.slice(0, range.from)) + text.slice(range.from, range.to);

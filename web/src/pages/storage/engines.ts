@@ -3,14 +3,17 @@
 import { quoteForShell } from '../../format';
 
 export interface Catalog {
-  /** It ends with `/iceberg`. */
+  /** The URL of the Iceberg catalog, which ends with `/iceberg`. */
   url: string;
   needsToken: boolean;
-  /** The store is a directory, and not a bucket. */
+  /** Whether object storage is a directory rather than a bucket. */
   isDirectory: boolean;
 }
 
-/** The names of topics need no escapes: they have only letters, digits, dots, underscores and hyphens. */
+/**
+ * The engines, each with its label and code. Topic names need no escaping: they have only letters, digits,
+ * dots, underscores and hyphens.
+ */
 export const ENGINES = {
   duckdb: { label: 'DuckDB', code: duckDb },
   pyiceberg: { label: 'pyiceberg', code: pyIceberg },

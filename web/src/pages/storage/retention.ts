@@ -4,7 +4,7 @@ import { hasTier } from '../../api/store';
 import type { Topic } from '../../api/topics';
 import { formatBytes, formatDuration } from '../../format';
 
-/** "1 h", "1 h, up to 2 GiB a partition" or "everything". */
+/** Describes the local retention of a topic: "1 h", "1 h, up to 2 GiB a partition" or "everything". */
 export function describeLocalRetention(topic: Topic): string {
   const config = topic.effective_config;
   if (!config['cleanup.policy'].includes('delete')) return 'everything';
@@ -16,7 +16,7 @@ export function describeLocalRetention(topic: Topic): string {
   return limits.filter(Boolean).join(', ') || 'everything';
 }
 
-/** A negative setting is no limit of its own. */
+/** The lowest limit among the settings. A negative setting imposes no limit of its own. */
 function lowestLimit(...settings: number[]): number | undefined {
   const limits = settings.filter((limit) => limit >= 0);
   return limits.length > 0 ? Math.min(...limits) : undefined;

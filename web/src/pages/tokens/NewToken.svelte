@@ -13,7 +13,10 @@
   let granting = $state(false);
   let granted = $state(false);
 
-  /** After the dialog, which returns the focus to its opener when it closes. */
+  /**
+   * Focuses the section after the dialog has closed, because closing returns the focus to the dialog's
+   * opener.
+   */
   function takeFocus(section: HTMLElement) {
     const timer = setTimeout(() => section.focus());
     return () => clearTimeout(timer);

@@ -43,7 +43,10 @@
   let revoking = $state.raw<Schemas['Token']>();
   let grace = $state('After 1 hour');
 
-  /** The broker sorts by id, so only a list of one page can have another order. */
+  /**
+   * Orders tokens by principal, then newest first. The broker sorts by id, so only a list that fits on one
+   * page can be reordered.
+   */
   function byPrincipal(a: Schemas['Token'], b: Schemas['Token']): number {
     return a.principal.localeCompare(b.principal) || b.created_at - a.created_at;
   }

@@ -14,7 +14,10 @@
   let created = $state.raw<Schemas['CreatedToken']>();
 
   const showsPrincipals = $derived(session.seesCluster && router.query('tab') === 'principals');
-  /** A principal of a JWT or a certificate cannot have lasting tokens. */
+  /**
+   * Whether the user may create tokens. A principal from a JWT or a certificate cannot have long-lived
+   * tokens.
+   */
   const mayCreate = $derived(
     !session.isAnonymous && (session.mayManage || !session.user?.principal.includes(':')),
   );

@@ -1,4 +1,4 @@
-// When a token ends, and the lines with which a client uses it.
+// When a token expires, and the lines with which a client uses it.
 
 import { formatDuration, quoteForShell } from '../../format';
 
@@ -15,7 +15,7 @@ export function expiryOf(expiresAt: number | null, now: number) {
   return { kind: leftMs < SOON_MS ? 'waiting' : 'running', text } as const;
 }
 
-/** Names with commas between them. A name itself may have spaces, as the groups of a company do. */
+/** Parses comma-separated group names. A name may contain spaces, as groups from single sign-on do. */
 export function parseGroups(text: string): string[] {
   return text
     .split(',')

@@ -16,7 +16,7 @@
     selected?: StoredRecord;
     filterText?: string;
     scrollTop: number;
-    /** `replace` is true for steps with the arrow keys, which the Back button skips. */
+    /** Selects a record. `replace` is true for steps with the arrow keys, which the Back button skips. */
     onselect: (record: StoredRecord, replace: boolean) => void;
     onspace: () => void;
   }
@@ -35,7 +35,10 @@
   const pageRows = $derived(Math.ceil(height / rowHeight));
   const first = $derived(Math.max(0, Math.floor(scrollTop / rowHeight) - EXTRA_ROWS));
   const visible = $derived(rows.slice(first, first + pageRows + 2 * EXTRA_ROWS));
-  /** When most rows change in each draw, changing the text of rows is much cheaper than replacing them. */
+  /**
+   * Whether to reuse the row elements. When most rows change in each draw, changing their text is much
+   * cheaper than replacing them.
+   */
   const reuseRows = $derived(fresh > 8);
 
   const sampleSize = $derived(Math.min(rows.length, SAMPLE_ROWS));

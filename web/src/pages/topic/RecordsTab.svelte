@@ -49,7 +49,10 @@
   let width = $state(0);
   let jumping = $state(false);
   let exported = $state.raw<StoredRecord[]>();
-  /** A module can emit several records with one offset, so a position does not always identify a row. */
+  /**
+   * The record that the user clicked. A module can emit several records with one offset, so a position does
+   * not always identify a row.
+   */
   let clicked = $state.raw<StoredRecord>();
 
   const source = $derived.by(() => {

@@ -9,7 +9,7 @@
     tail: Tail;
     filter: Filter;
     paused: boolean;
-    /** The offsets of the whole topic. */
+    /** The number of stored offsets in the whole topic. */
     stored: number;
     onjump: (query: Query) => void;
   }

@@ -19,7 +19,7 @@
     width: number;
     from?: number;
     to?: number;
-    /** With a filter: the records that match. All others are grey. */
+    /** The records that match the filter, if there is one. All others are grey. */
     matches?: StoredRecord[];
     onselect: (from: number, to?: number) => void;
   }
@@ -29,7 +29,9 @@
   const TOP = 20;
   const EDGES = ['start', 'end'] as const;
 
-  /** The bars do not move during a drag. */
+  /**
+   * The drag in progress. It holds the volume from its start, so that the bars do not move during the drag.
+   */
   let drag = $state.raw<{ grip: Grip; origin: number; volume: Props['volume'] }>();
   let pointer = $state<number>();
 

@@ -6,18 +6,20 @@ import type { StoredRecord } from '../../records/payload';
 export interface Column {
   name: string;
   width: number;
-  /** For numbers: the most characters from the decimal point to the end. */
+  /** For a numeric column, the largest number of characters from the decimal point to the end of a value. */
   fraction?: number;
 }
 
-/** The columns follow from this many records, and then stay as they are. */
+/** The number of records from which the columns are chosen. After that, the columns stay as they are. */
 export const SAMPLE_ROWS = 40;
-/** A longer value is shown as cut text with its size. */
+/**
+ * The maximum length of a value that is shown whole. A longer value is truncated, and shown with its size.
+ */
 export const PREVIEW_CHARACTERS = 8192;
 
 const COLUMNS_MAX = 12;
 
-/** The members of a value that is a JSON object of moderate size; none for other values. */
+/** The fields of a value that is a JSON object of moderate size; none for other values. */
 export function fieldsOf({ value_text: text = '' }: StoredRecord): JsonField[] {
   return text.startsWith('{') && text.length <= PREVIEW_CHARACTERS && !jsonError(text)
     ? readFields(text)
@@ -46,7 +48,9 @@ export function fitColumns(columns: Column[], width: number): Column[] {
   return columns.filter((column) => (used += column.width) <= width);
 }
 
-/** A string loses its quotes, unless it would then look like another value. */
+/**
+ * The text to show for a JSON value. A string loses its quotes, unless it would then look like another value.
+ */
 export function cellText(text: string): string {
   const content = unquote(text);
   return isNumber(content) || /^(null|true|false|)$|^[[{]/.test(content) ? text : content;

@@ -17,7 +17,7 @@ interface PartitionReader {
   partition: number;
   next: number;
   end: number;
-  /** Read and not yet merged; the oldest is last. */
+  /** The records that are read but not yet merged. The oldest is last. */
   buffer: StoredRecord[];
 }
 
@@ -27,11 +27,11 @@ const BUFFER_RECORDS = 3000;
 const BUFFER_BYTES = 4 * 1024 * 1024;
 
 export class History {
-  /** Oldest first. */
+  /** The merged records, oldest first. */
   rows = $state.raw<StoredRecord[]>([]);
   status = $state<'reading' | 'stopped' | 'complete'>('reading');
   matched = $state(0);
-  /** The offsets of the range, and how many of them were checked. */
+  /** The number of offsets in the range, and how many of them were checked. */
   total = $state(0);
   checked = $state(0);
   error = $state.raw<ApiError>();
@@ -135,14 +135,17 @@ async function findOffsets(topic: string, time?: number): Promise<Record<number,
   return Object.fromEntries(offsets.map(({ partition, offset }) => [partition, offset]));
 }
 
-/** Retention can remove records during a search. The search then continues at the new start. */
+/**
+ * Continues a search at the new start of a partition if retention has removed records meanwhile. Rethrows any
+ * other error.
+ */
 function skipRemoved(error: unknown): { records: StoredRecord[]; next_offset: number } {
   const { problem } = ApiError.from(error);
   if (problem?.code !== 'offset-out-of-range' || problem.log_start_offset === undefined) throw error;
   return { records: [], next_offset: problem.log_start_offset };
 }
 
-/** Takes the oldest buffered record until a partition must be read again. */
+/** Yields the buffered records oldest first, until a partition must be read again. */
 function* merge(readers: PartitionReader[]): Generator<StoredRecord> {
   while (!readers.some(needsRead)) {
     const record = readers.reduce((a, b) => (nextTime(b) < nextTime(a) ? b : a)).buffer.pop();

@@ -1,4 +1,4 @@
-// The values of topic settings, between the text of an input and JSON.
+// Converts the values of topic settings between the text of an input and JSON.
 
 import type { Schemas } from '../../api/client';
 import { formatBytes, formatDuration } from '../../format';
@@ -11,7 +11,10 @@ const UNITS: Record<string, Record<string, number>> = {
   bytes: { b: 1, kib: 2 ** 10, mib: 2 ** 20, gib: 2 ** 30, tib: 2 ** 40 },
 };
 
-/** Settings that most users look for come first, and a switch comes before the settings that depend on it. */
+/**
+ * The order of the settings. Those that most users look for come first, and a switch comes before the
+ * settings that depend on it.
+ */
 const ORDER = [
   /^(retention|cleanup|durability)/,
   /^schema\./,
@@ -31,7 +34,7 @@ export function choicesOf({ rule, default_value }: Setting): string[] {
   return typeof default_value === 'boolean' ? ['true', 'false'] : (rule.match(/"[^"]+"/g) ?? []).map(unquote);
 }
 
-/** "7 d" becomes "604800000", and "1 KiB" becomes "1024". Other text is only trimmed. */
+/** Expands a unit: "7 d" becomes "604800000", and "1 KiB" becomes "1024". Other text is only trimmed. */
 export function expandUnit(unit: Setting['unit'], input: string): string {
   const [, number = '', suffix = ''] = /^(\d+) ?([a-z]{1,3})$/.exec(input.trim().toLowerCase()) ?? [];
   const factor = UNITS[unit ?? '']?.[suffix];
@@ -44,7 +47,10 @@ export function encodeSetting({ default_value }: Setting, text: string): string 
   return typeof default_value === 'string' || jsonError(text) ? JSON.stringify(text) : text;
 }
 
-/** "7 d" for 604800000 ms; `undefined` if there is nothing to explain. */
+/**
+ * Explains the value of a setting, such as "7 d" for 604800000 ms; `undefined` if there is nothing to
+ * explain.
+ */
 export function explainSetting({ name, unit }: Setting, text: string): string | undefined {
   if (name.startsWith('local.') && text === '-2') return name.replace('local.', '');
   if (!unit || !/^(-1|\d+)$/.test(text)) return undefined;

@@ -1,4 +1,5 @@
-// Reads the volume of a whole topic in buckets with round limits, so that bars keep their height while time passes.
+// Reads the volume of a whole topic in buckets with round boundaries, so that bars keep their height while
+// time passes.
 
 import { api, unwrap } from '../../api/client';
 import { roundStep } from './timeline';

@@ -11,7 +11,10 @@
 
   const name = $derived(topic.name);
   const sampled = $derived(samples.all.findLast(topicMetric(name, 'records_in'))?.time);
-  /** 0 while no read is needed. It changes when records arrive that the samples leave out. */
+  /**
+   * The offset count of a topic that the samples leave out, which changes when records arrive. It is 0 while
+   * no read is needed.
+   */
   const unsampledOffsets = $derived(
     samples.latest && !sampled && session.mayRead(topic) ? countOffsets(topic.partitions) : 0,
   );

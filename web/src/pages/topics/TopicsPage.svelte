@@ -28,7 +28,10 @@
   const own = $derived(summary.value?.own);
   const found = $derived(summary.value?.totals.topics ?? 0);
 
-  /** The title has the sums of all topics, whatever the table shows. */
+  /**
+   * Loads the matching topics, and the totals for the title. The title covers all topics, whatever the table
+   * shows.
+   */
   async function load() {
     const [matching, all] = await Promise.all([
       summarizeTopics({ search, internal: withInternal, sort: SORTS.includes(sort) ? sort : 'name', limit }),

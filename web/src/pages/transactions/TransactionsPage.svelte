@@ -20,7 +20,10 @@
   type Transaction = Schemas['OpenTransaction'];
 
   const PAGE_SIZE = 50;
-  /** Processors commit several times a second. Such transactions end before a user can read their row. */
+  /**
+   * The minimum age of a listed transaction. Processors commit several times a second, and such transactions
+   * end before a user can read their row.
+   */
   const AGE_MS_MIN = 2000;
 
   let page = $state(0);
@@ -39,14 +42,17 @@
     return [...new Set(partitions.map(({ topic }) => topic))];
   }
 
-  /** A processor's internal topics appear only if the transaction has written to no other topic. */
+  /**
+   * The topics to show for a transaction. A processor's internal topics appear only if the transaction has
+   * written to no other topic.
+   */
   function shownTopicsOf(transaction: Transaction): string[] {
     const all = topicsOf(transaction);
     const visible = all.filter((topic) => !topic.startsWith('__'));
     return visible.length > 0 ? visible : all;
   }
 
-  /** The offsets in its partitions that readers of committed records cannot read yet. */
+  /** Counts the offsets in a transaction's partitions that `read_committed` consumers cannot read yet. */
   async function countBlocked(transaction: Transaction): Promise<number> {
     const topics = await Promise.all(topicsOf(transaction).map((name) => ifFound(readTopic(name))));
     return sum(transaction.partitions, ({ topic, partition }) => {

@@ -4,11 +4,14 @@ import { href } from '../../links';
 
 export interface Owner {
   name: string;
-  /** Absent for a client's transaction. */
+  /** The processor or mirror that owns the transaction; absent for a client's transaction. */
   internal?: { kind: 'processor' | 'mirror'; href: string };
 }
 
-/** A processor's id is `__processor.NAME.TOPIC_ID.PARTITION`, and a mirror's is `__mirror.NAME`. */
+/**
+ * Finds the owner of a transactional id. A processor's id is `__processor.NAME.TOPIC_ID.PARTITION`, and a
+ * mirror's is `__mirror.NAME`.
+ */
 export function ownerOf(transactionalId: string): Owner {
   const processor = /^__processor\.(.+)\.[0-9a-f]{32}\.\d+$/.exec(transactionalId)?.[1];
   if (processor)

@@ -14,7 +14,7 @@
     joined?: Assignment;
     left?: Assignment;
     leaving: string;
-    /** Whether the members exist, and have partitions today. */
+    /** Whether the members are real, and currently own partitions. */
     isReal: boolean;
   }
   let { now, joined, left, leaving, isReal }: Props = $props();
@@ -40,7 +40,10 @@
     describe('Moves if one leaves', left, ofLeaving),
   ]);
 
-  /** `needed` moves are those to the new member, or from the one that leaves. */
+  /**
+   * Describes how many partitions an assignment moves. `needed` counts the moves to the new member, or from
+   * the member that leaves.
+   */
   function describe(name: string, assignment?: Assignment, needed = Infinity): Figure {
     if (!assignment) return [name, '–'];
     const needless = assignment.moved - needed;

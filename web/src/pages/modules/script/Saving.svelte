@@ -16,7 +16,7 @@
   import { describeTaken, Publisher } from './uses';
 
   interface Props {
-    /** Absent for a new script. */
+    /** The stored module; absent for a new script. */
     module?: Schemas['Module'];
     name: string;
     inputs: ScriptInputs;
@@ -47,7 +47,7 @@
   /** The version for which the dialog of a trial is open. */
   let tried = $state<number>();
 
-  /** The button that puts the script to use, unless it is used in that way. */
+  /** The button that puts the script to use, unless the script is already used in that way. */
   const use = $derived.by(() => {
     const { world, topic, group } = inputs;
     const uses = module?.used_by ?? [];

@@ -31,16 +31,16 @@
   import { TEMPLATES, templatesFor } from './templates';
 
   interface Props {
-    /** Absent for a new script. */
+    /** The stored module; absent for a new script. */
     module?: Schemas['Module'];
     usage: Usage;
     groups: Schemas['GroupSummary'][];
-    /** The text without a draft. */
+    /** The text that the editor shows if there is no draft. */
     stored: string;
   }
   let { module, usage, groups, stored }: Props = $props();
 
-  /** The pause in typing after which the text runs. */
+  /** The pause in typing after which the script runs. */
   const PAUSE_MS = 250;
   const SAMPLE_RECORDS = 200;
   const MANUAL_PAGES: Record<string, string> = { aggregator: 'aggregators', stateful: 'stateful' };
@@ -85,7 +85,7 @@
   const fittingMs = $derived(fittingWindowMs(sample.value?.records ?? [], timeField));
 
   const world = $derived(guessWorld(text));
-  /** The versions with which a dry run can compare the text. */
+  /** The versions with which a dry run can compare the script. */
   const versions = $derived(
     world === 'transform' ? (module?.versions.filter(({ worlds }) => worlds.includes(world)) ?? []) : [],
   );
@@ -131,9 +131,12 @@
       ? JSON.stringify([typed.name, { ...inputs, script: typed.text, world: guessWorld(typed.text) }])
       : undefined,
   );
-  /** The last run with a picture. It stays while the text is half written. */
+  /** The last run that produced a picture. It stays on screen while the script is half written. */
   let shown = $state.raw<ScriptRun>();
-  /** The broker finishes a call even if its request is dropped. So runs take turns, and slow ones do not pile up there. */
+  /**
+   * The latest dry run, which the next one waits for. The broker finishes a call even if its request is
+   * dropped, so slow runs would otherwise pile up there.
+   */
   let running: Promise<unknown> = untrack(() =>
     module ? prepareInterpreter(module.name, 'alter') : prepareInterpreter(proposeName(), 'create'),
   );
@@ -151,10 +154,13 @@
   const error = $derived(run.value?.error);
   const isOutdated = $derived(Boolean(error) && !run.value?.picture);
 
-  /** A function keeps its version, so a new one would have no effect. */
+  /**
+   * Whether the script is a SQL function. A function keeps its version, so a new version would have no
+   * effect.
+   */
   const isFunction = $derived(stored.startsWith('sqlFunction('));
 
-  /** A name that the user may create. */
+  /** Proposes a module name that the user may create. */
   function proposeName(): string {
     const grant = session.user?.grants.find(
       ({ resource, pattern, operations }) =>
@@ -163,7 +169,7 @@
     return `${session.may('create', 'module', 'my-script') ? '' : (grant?.name ?? '')}my-script`;
   }
 
-  /** Each world keeps its text, so a look at another template loses nothing. */
+  /** Switches to another world. Each world keeps its text, so looking at another template loses nothing. */
   function changeWorld(next: string, template: string) {
     const { [next]: parked = template, ...rest } = isChanged ? { ...others, [world]: text } : others;
     others = rest;

@@ -20,7 +20,7 @@
 
   const PAGE_SIZE = 6;
   const STEPS_MS = [60_000, 3_600_000, 86_400_000];
-  /** The positions that a timer can have on the line. */
+  /** The number of positions that a timer can have on the timeline. */
   const PLACES = 400;
 
   let keyPage = $state(0);
@@ -28,7 +28,10 @@
 
   const run = $derived((clock === undefined ? undefined : later) ?? atEnd);
   const start = $derived(atEnd.stream_time ?? 0);
-  /** From the address, so that a second click counts before the results of the first one are here. */
+  /**
+   * The selected stream time. It comes from the URL, so that a second click counts before the results of the
+   * first one arrive.
+   */
   const time = $derived(Math.max(start, Number(router.query('clock') ?? start)));
   const pending = $derived(timersOf(run));
   const timers = $derived([...timersOf(atEnd), ...pending]);

@@ -15,7 +15,7 @@ export interface Group {
 
 export interface Share {
   name: string;
-  /** `from` is the member that had the partition before, if that is another one. */
+  /** The member's partitions. `from` is the previous owner of a partition, if that is another member. */
   partitions: { topic: string; partition: number; lag?: number; from?: string }[];
   lag: number;
 }
@@ -27,7 +27,7 @@ export interface Assignment {
   after: Group;
 }
 
-/** Stands for invented members in the address. */
+/** The group name that stands for invented members in the URL. */
 export const NEW_GROUP = '(new)';
 const NEW_MEMBER = 'new-member';
 
@@ -35,7 +35,10 @@ export function nameOf({ instance_id, member_id }: Member): string {
   return instance_id ?? member_id;
 }
 
-/** A real group, or `count` invented members if there are no real ones. A new group has all records of its topics as lag. */
+/**
+ * Builds the group for a dry run: with its real members, or with `count` invented ones if it has none. The
+ * lag of a new group is all records of its topics.
+ */
 export function groupOf(
   topics: Schemas['Topic'][],
   count: number,
@@ -75,14 +78,17 @@ export function withNewMember({ members, topics }: Group): Group {
   return { members: [...members, member], topics };
 }
 
-/** A topic that only this member reads leaves with it. */
+/** Removes a member from the group, along with any topic that only this member reads. */
 export function withoutMember(group: Group, leaving: Member): Group {
   const members = group.members.filter((member) => member !== leaving);
   const topics = group.topics.filter(({ topic }) => members.some(({ topics }) => topics.includes(topic)));
   return { members, topics };
 }
 
-/** `outputs` are the results for the members of `group`. The moves are those from `before`. */
+/**
+ * Builds an assignment from `outputs`, the results for the members of `group`. Moves are counted against
+ * `before`.
+ */
 export function assignmentOf(outputs: Schemas['DryRunOutput'][], group: Group, before: Group): Assignment {
   const owners = new Map(
     before.members.flatMap((member) =>

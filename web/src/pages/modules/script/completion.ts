@@ -1,4 +1,4 @@
-// What the editor of scripts proposes at a place: the names of the SDK, and the fields of the topic.
+// Completion in the script editor: the names of the SDK, and the fields of the topic.
 
 import type { Field } from './sample';
 
@@ -106,7 +106,7 @@ export const NAMES: Record<string, Entries> = {
   },
 };
 
-/** The members of objects that scripts usually give these names. */
+/** The properties of objects, by the variable name that scripts usually give each object. */
 const MEMBERS = new Map<string, Entries>([
   ['record', RECORD],
   ['window', { startMs: 'The start of the window.', endMs: 'The end of the window.' }],
@@ -116,7 +116,10 @@ const MEMBERS = new Map<string, Entries>([
 
 const IDENTIFIER = /^[\p{L}_$][\p{L}\p{N}_$]*$/u;
 
-/** `path` has the names before the last dot: `['record', 'value']` for `record.value.am`. */
+/**
+ * Suggests completions. `path` has the names before the last dot: `['record', 'value']` for
+ * `record.value.am`.
+ */
 export function suggest(path: string[], world: string, fields: Field[]): Suggestion[] {
   const names = NAMES[world] ?? {};
   if (path.length === 0) return describe({ ...FUNCTIONS, ...names });

@@ -18,7 +18,7 @@ interface Parts {
   world: Schemas['WorldWord'];
   script: string;
   topic: string;
-  /** JSON text. */
+  /** The module's config, as JSON text. */
   config: string;
   grouping: Grouping;
   /** The outputs that the script has named in its dry run. */
@@ -29,10 +29,13 @@ interface Parts {
 export const BY_KEY = 'key';
 /** The value of `by` for one group of all records. */
 export const ONE_GROUP = 'all';
-/** Hopping windows begin so often within their size. */
+/** The number of hopping windows that begin within one window size. */
 export const HOPS = 4;
 
-/** The outputs that a text names with `to: 'NAME'`, also in the branches of a condition. A dry run may never reach them. */
+/**
+ * The outputs that a script names with `to: 'NAME'`, including those in conditional branches, which a dry run
+ * may never reach.
+ */
 function outputsInText(script: string): string[] {
   return Array.from(script.matchAll(/\bto(:\s*[^,;}\n]*)/g)).flatMap(([, expression = '']) =>
     Array.from(expression.matchAll(/[?:]\s*['"]([\w.-]+)['"](?!\s*[+=!.])/g), ([, name = '']) => name),
@@ -48,7 +51,7 @@ export function writtenTopics(name: string, parts: Pick<Parts, 'world' | 'script
   return { sink, outputs, topics: [sink, ...Object.values(outputs).map(({ topic }) => topic)] };
 }
 
-/** The document of a new processor with the module `name`. */
+/** The definition of a new processor with the module `name`. */
 export function newDocument(name: string, parts: Parts): string {
   const { world, topic, config, grouping } = parts;
   const { sink, outputs } = writtenTopics(name, parts);
@@ -78,7 +81,10 @@ export function newDocument(name: string, parts: Parts): string {
   return setAt(JSON.stringify(document), `${operatorPointer(world)}/config`, config);
 }
 
-/** Sends a document. A cluster that is being upgraded may not know `sink.format` yet, and then gets the document without it. */
+/**
+ * Sends a processor definition. A cluster that is being upgraded may not know `sink.format` yet, and then
+ * gets the definition without it.
+ */
 export async function sendDocument<T>(document: string, send: (document: string) => Promise<T>): Promise<T> {
   try {
     return await send(document);
@@ -88,7 +94,10 @@ export async function sendDocument<T>(document: string, send: (document: string)
   }
 }
 
-/** The document of a processor that uses the module `name`, with each window as a plain row. */
+/**
+ * Adapts the definition of a processor for a dry run: it uses the module `name`, and emits each window as a
+ * plain row.
+ */
 export function asTried(document: string, name: string, { world, config }: Parts): string {
   const pointer = operatorPointer(world);
   let plain = ['/emit', '/after'].reduce((text, part) => setAt(text, part, undefined), document);

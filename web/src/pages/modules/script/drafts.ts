@@ -3,9 +3,9 @@
 export interface Draft {
   name: string;
   text: string;
-  /** The texts of a new script for the other worlds. */
+  /** The source of a new script in each of the other worlds. */
   others: Record<string, string>;
-  /** The query of the address, which has the inputs of the dry run. */
+  /** The query string of the URL, which has the inputs of the dry run. */
   search: string;
 }
 
@@ -24,7 +24,10 @@ export function readDraft(key: string): Draft | undefined {
   }
 }
 
-/** `undefined` removes the draft. Returns false if the storage is full or turned off. */
+/**
+ * Stores a draft, or removes it if `draft` is `undefined`. Returns false if the storage is full or turned
+ * off.
+ */
 export function writeDraft(key: string, draft: Draft | undefined): boolean {
   try {
     if (draft) localStorage.setItem(key, JSON.stringify(draft));

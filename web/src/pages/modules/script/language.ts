@@ -33,7 +33,10 @@ export function script(suggest: (path: string[]) => Suggestion[]): Extension {
   ];
 }
 
-/** Tab indents from the first click or key in the editor until Escape. So a user who only passes through with Tab is not caught. */
+/**
+ * Makes Tab indent, from the first click or key in the editor until Escape. A user who only tabs through the
+ * page is not trapped.
+ */
 function indentByTab(): Extension {
   let isEditing = false;
   return [

@@ -9,24 +9,25 @@ export interface KeyLoad {
   records: number;
   today: number[];
   chosen: number[];
-  /** Whether one of its records would be in another partition. */
+  /** Whether any record of the key would move to another partition. */
   moves: boolean;
 }
 
 export interface Placement {
   partitions: { partition: number; today: number; chosen: number }[];
-  /** The heaviest first. Records without a key have one entry. */
+  /** The load of each key, heaviest first. Records without a key share one entry. */
   keys: KeyLoad[];
   records: number;
-  /** If not, the load of a key says nothing. */
+  /** Whether any key occurs more than once. If none does, the load of a key says nothing. */
   hasRepeatedKeys: boolean;
   /** Whether the topic has more records than the dry run has read. */
   isEstimate: boolean;
 }
 
 /**
- * A dry run reads as many records of a full partition as of a nearly empty one, which would hide the load. So each record
- * counts for the unread ones of its partition too.
+ * Estimates the load of partitions and keys from a dry run. The run reads as many records from a full
+ * partition as from a nearly empty one, which would hide the load, so each record also stands for the unread
+ * records of its partition.
  */
 export function placementOf(
   { outputs, failed }: Pick<Schemas['ModuleDryRun'], 'outputs' | 'failed'>,
@@ -74,7 +75,7 @@ export function placementOf(
   };
 }
 
-/** The keys that would move, and all keys. */
+/** Counts the keys that would move, and all keys. */
 export function countKeys({ keys }: Placement): { moved: number; all: number } {
   const named = keys.filter(({ key }) => key !== null);
   return { moved: named.filter(({ moves }) => moves).length, all: named.length };

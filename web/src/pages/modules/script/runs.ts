@@ -26,9 +26,9 @@ import { countKeys, placementOf, type Placement } from './placement';
 export interface ScriptInputs extends DryRunInputs {
   script: string;
   grouping: Grouping;
-  /** The document of a processor that uses the module. It replaces the topic and the grouping. */
+  /** The definition of a processor that uses the module. It replaces the topic and the grouping. */
   document?: string;
-  /** For an assignor; empty for invented members. */
+  /** The consumer group on which an assignor runs; empty for invented members. */
   group: string;
   /** The member that leaves; the last one if there is no such member. */
   leaving: string;
@@ -59,7 +59,10 @@ export type Picture =
       rows: KeyRow<Schemas['DryRunLateRecord']>[];
       window?: Schemas['ProcessorWindow'];
     }
-  /** `atEnd` ends with the last record, and `later` at the clock, or without one at the last timer. */
+  /**
+   * The two runs of a stateful script. `atEnd` stops at the last record. `later` stops at the clock, or at
+   * the last timer if no clock is set.
+   */
   | {
       world: 'stateful';
       atEnd: Schemas['ProcessorDryRun'];
@@ -69,7 +72,7 @@ export type Picture =
 
 export interface ScriptRun {
   title: string;
-  /** Absent if the script does not start, or has no input. */
+  /** What the editor draws for the run. Absent if the script does not start, or has no input. */
   picture?: Picture;
   /** The error of the script, or of the first record that fails. */
   error?: string;
@@ -83,7 +86,7 @@ const WORLD = /(?<![.\w])(partitioner|assignor|aggregator|stateful)\s*(?:\(|as\b
 const WARNINGS_MAX = 3;
 const NO_RECORDS = { title: 'The script has no records' };
 
-/** The world for which the text calls the SDK. The broker rejects a wrong guess. */
+/** Guesses the world of a script from its call of the SDK. The broker rejects a wrong guess. */
 export function guessWorld(text: string): Schemas['WorldWord'] {
   const code = text.replace(/\/\/.*|\/\*[^]*?\*\//g, '');
   return (WORLD.exec(code)?.[1] as Schemas['WorldWord'] | undefined) ?? 'transform';
@@ -103,8 +106,8 @@ export function lineOf(error: string | undefined): number | undefined {
 }
 
 /**
- * Makes the broker compile its interpreter, with a dry run that needs no topic and no working text. It never fails: the
- * author's own runs report each problem.
+ * Makes the broker compile its interpreter, with a dry run that needs no topic and no working script. It
+ * never fails: the author's own runs report each problem.
  */
 export async function prepareInterpreter(name: string, upload: 'create' | 'alter'): Promise<void> {
   // The broker would reject the request, and report the denial to the operator.
@@ -115,7 +118,9 @@ export async function prepareInterpreter(name: string, upload: 'create' | 'alter
   );
 }
 
-/** A mistake in the script or its config is a result. Other errors are thrown. */
+/**
+ * Dry-runs a script. A mistake in the script or its config is returned as a result. Other errors are thrown.
+ */
 export async function runScript(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
   try {
     const run = {
@@ -161,7 +166,10 @@ async function runPartitioner(name: string, inputs: ScriptInputs): Promise<Scrip
   };
 }
 
-/** Assigns the partitions, and from that result again for one member more and one less. It ends at the first error. */
+/**
+ * Assigns the partitions, then reassigns them from that result with one member more and with one fewer. It
+ * stops at the first error.
+ */
 async function runAssignor(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
   const { script, config } = inputs;
   const logs: Schemas['ModuleLogLine'][] = [];
@@ -233,8 +241,8 @@ async function runAggregator(name: string, inputs: ScriptInputs): Promise<Script
 }
 
 /**
- * The pending timers fire even if the user has not moved the clock, so that their errors show. A new processor gets each
- * output that the script names, and then runs again.
+ * Dry-runs a stateful script. Pending timers fire even if the user has not moved the clock, so that their
+ * errors show. A new processor gets each output that the script names, and then runs again.
  */
 async function runStateful(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
   const { clock } = inputs;
@@ -273,7 +281,7 @@ function runProcessor(name: string, inputs: ScriptInputs, until?: number) {
   return sendDocument(document, (text) => dryRunProcessor('script', text, options));
 }
 
-/** `title` is for a run without failures. */
+/** Summarizes the failures of a run. `title` is used if there are none. */
 function judge(title: string, all: Failure[], records: number): ScriptRun {
   const [first] = all;
   if (!first) return { title };

@@ -6,10 +6,10 @@ import { isNumber, pointerTo, readFields, textAt, unquote } from '../../../recor
 export interface Field {
   path: string[];
   pointer: string;
-  /** The start of one of its values. */
+  /** The start of one of the field's values. */
   example: string;
   isScalar: boolean;
-  /** Only if its value looks like a time. */
+  /** The unit of the field, if its value looks like a timestamp. */
   timeUnit?: 's' | 'ms';
 }
 
@@ -63,7 +63,7 @@ export function findCategory(records: StoredRecord[], fields: Field[]): Field | 
   });
 }
 
-/** The smallest size, from a minute on, with which the records fill only a few windows. */
+/** The smallest window size, of at least a minute, with which the records fill only a few windows. */
 export function fittingWindowMs(records: StoredRecord[], time?: Field): number {
   const times = records.map((record) => timeOf(record, time)).filter(Number.isFinite);
   const span = Math.max(...times) - Math.min(...times);
@@ -76,7 +76,10 @@ function timeOf(record: StoredRecord, field?: Field): number {
   return isNumber(text) ? Number(text) * (field.timeUnit === 's' ? 1000 : 1) : Date.parse(unquote(text));
 }
 
-/** Numbers count as times from the 1990s to the end of the century. */
+/**
+ * The time unit of a value that looks like a timestamp. A number does if it falls between the 1990s and the
+ * end of this century.
+ */
 function unitOf(text: string): Field['timeUnit'] {
   if (/^([7-9]\d{8}|[1-3]\d{9})(\.\d+)?$/.test(text)) return 's';
   return /^([7-9]\d{11}|[1-3]\d{12})$|^"\d{4}-\d\d-\d\d/.test(text) ? 'ms' : undefined;

@@ -9,10 +9,13 @@ import { putProcessor, readProcessor } from '../../processors/requests';
 import { newDocument, sendDocument, writtenTopics } from './documents';
 import { runScript, type ScriptInputs } from './runs';
 
-/** The broker's limit for one module of a processor. */
+/** The broker's limit on the outputs of one module in a processor. */
 const OUTPUTS_MAX = 8;
 
-/** Whether a read finds something. If the user may not read it, the broker decides about the change. */
+/**
+ * Whether a read finds its object. Returns false if the read is denied, which leaves the decision about the
+ * change to the broker.
+ */
 async function exists(read: Promise<unknown>): Promise<boolean> {
   try {
     return (await ifFound(read)) !== undefined;
@@ -30,7 +33,10 @@ export function describeTaken(what: string, name: string): string {
   return `The ${what} ${name} exists. Choose another name.`;
 }
 
-/** The changes of one editor. What it has created counts as its own, so the user can try again after a later step has failed. */
+/**
+ * Applies the changes of one editor. It remembers what it has created, so the user can try again after a
+ * later step has failed.
+ */
 export class Publisher {
   readonly #modules = new Set<string>();
   readonly #topics = new Set<string>();
@@ -44,7 +50,7 @@ export class Publisher {
     return !this.#modules.has(module) && (await hasModule(module));
   }
 
-  /** Returns the number of the version. */
+  /** Uploads a script, and returns the number of its version. */
   async upload(module: string, script: string, activate: boolean): Promise<number> {
     if (await this.isTaken(module)) throw new ApiError(describeTaken('module', module));
     const params = { path: { module }, query: { activate } };
@@ -55,7 +61,7 @@ export class Publisher {
     return put.version;
   }
 
-  /** Returns the address of the page that shows the use. */
+  /** Puts the script to use, and returns the address of the page that shows that use. */
   async use(name: string, inputs: ScriptInputs): Promise<string> {
     const { world, script, topic, group, config } = inputs;
     if (world !== 'partitioner' && world !== 'assignor') return this.#createProcessor(name, inputs);

@@ -18,7 +18,10 @@
 
   let { draft, topics }: { draft: Draft; topics: string[] } = $props();
 
-  /** As text, equal lists are equal, and are not read again. */
+  /**
+   * The readable source topics, joined into a string so that an unchanged list compares equal and is not read
+   * again.
+   */
   const sources = $derived(
     draft
       .names('/sources')

@@ -9,18 +9,18 @@
     pointer: string;
     label: string;
     codec?: Codec;
-    /** Values with their labels. The first is the broker's default. */
+    /** The values to choose from, with their labels. The first is the broker's default. */
     options?: Record<string, string>;
     /** The id of a list of suggestions. */
     list?: string;
     placeholder?: string;
     hint?: string;
-    /** What is wrong, if that is not what the broker says about `pointer`. */
+    /** An error to show instead of what the broker says about `pointer`. */
     error?: string | false;
   }
   let { draft, pointer, label, codec = TEXT, options, list, placeholder, hint, error }: Props = $props();
 
-  /** While the user types, the field keeps the text as it was typed. */
+  /** The text exactly as typed, which the field shows while the user is editing it. */
   let typed = $state<string>();
   let before: string | undefined;
   const stored = $derived(codec.toText(draft.get(pointer) ?? ''));

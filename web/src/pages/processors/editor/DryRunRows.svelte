@@ -14,7 +14,7 @@
   interface Props {
     run: Schemas['ProcessorDryRun'];
     triesRules?: boolean;
-    /** Whether it scrolls into view when it appears. */
+    /** Whether the component scrolls into view when it appears. */
     scrolls?: boolean;
   }
   let { run, triesRules = false, scrolls = true }: Props = $props();

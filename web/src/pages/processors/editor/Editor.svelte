@@ -47,7 +47,10 @@
   const hasRules = $derived(draft.text.includes('"rules_topic"'));
   const rules = $derived(hasRules && rulesText.trim() ? rulesText : undefined);
 
-  /** Other pages link to the form with a source, and with a module and its config. */
+  /**
+   * Builds the initial definition from the URL. Other pages link to the form with a source, and with a module
+   * and its config.
+   */
   function documentFromAddress(): string {
     const document = JSON.stringify({
       sources: [{ topic: router.query('source') }],
@@ -64,7 +67,10 @@
     draft.error = action.error;
   }
 
-  /** Sends the document. If the broker rejects it because a topic for its results is missing, creates that topic. */
+  /**
+   * Sends the definition. If the broker rejects it because a topic for its results is missing, creates that
+   * topic.
+   */
   async function withTopics<T>(
     send: () => Promise<T>,
     pointers = [

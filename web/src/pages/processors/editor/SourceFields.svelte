@@ -13,7 +13,10 @@
   const sources = $derived(draft.names('/sources'));
   const hasGroups = $derived(Boolean(draft.get('/stateful') ?? draft.get('/aggregate')));
 
-  /** A field that the user has emptied stays, so this is never reset. */
+  /**
+   * Whether a source has ever had fields of its own. It is never reset, so that a field stays when the user
+   * empties it.
+   */
   let hadOwnFields = false;
   const hasOwnFields = $derived.by(() => {
     hadOwnFields ||= sources.some((name) =>

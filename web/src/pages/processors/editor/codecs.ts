@@ -1,12 +1,15 @@
-// How the text of a form field becomes JSON, and back. Text that cannot be converted becomes a JSON string, so the
-// document stays JSON, and the broker rejects it at this field.
+// How the text of a form field becomes JSON, and back. Text that cannot be converted becomes a JSON string,
+// so the definition stays valid JSON, and the broker rejects it at this field.
 
 import { compactJson, objectOf, setAt } from '../../../records/edit';
 import { jsonError, readFields, textAt, unquote } from '../../../records/json';
 
 export interface Codec {
   toText: (json: string) => string;
-  /** `undefined` removes the field from the document. `before` is its JSON before the user began to type. */
+  /**
+   * Converts the text to JSON; `undefined` removes the field from the definition. `before` is the field's
+   * JSON before the user began to type.
+   */
   toJson: (text: string, before?: string) => string | undefined;
 }
 
@@ -20,10 +23,10 @@ const UNITS = [
 
 export const TEXT: Codec = { toText: unquote, toJson: (text) => (text ? JSON.stringify(text) : undefined) };
 
-/** A text that stays in the document when it is empty. */
+/** The codec for a string that stays in the definition even when it is empty. */
 export const REQUIRED_TEXT: Codec = { toText: unquote, toJson: (text) => JSON.stringify(text) };
 
-/** Any JSON. A string needs quotes only if it would be JSON without them. */
+/** The codec for any JSON value. A string needs quotes only if it would be JSON without them. */
 export const VALUE: Codec = {
   toText: (json) => (jsonError(unquote(json)) ? unquote(json) : compactJson(json)),
   toJson: (text) => (jsonError(text.trim()) ? TEXT.toJson(text) : text.trim()),
@@ -31,10 +34,10 @@ export const VALUE: Codec = {
 
 export const REQUIRED_VALUE: Codec = { ...VALUE, toJson: (text) => VALUE.toJson(text) ?? '""' };
 
-/** For a selection between `false` and `true`. A document leaves out what is false. */
+/** The codec for a choice between `false` and `true`. A definition omits a flag that is false. */
 export const FLAG: Codec = { toText: (json) => json, toJson: (text) => (text === 'true' ? text : undefined) };
 
-/** Milliseconds, written as "90 s", "1.5 h" or "-1 h". */
+/** The codec for milliseconds, written as "90 s", "1.5 h" or "-1 h". */
 export const DURATION: Codec = {
   toText(json) {
     const unit = UNITS.find(([, ms]) => /^-?[1-9]\d{0,14}$/.test(json) && Number(json) % ms === 0);
@@ -47,7 +50,7 @@ export const DURATION: Codec = {
   },
 };
 
-/** Texts with commas between them. */
+/** The codec for a comma-separated list of strings. */
 export const LIST: Codec = {
   toText: (json) =>
     json.startsWith('[')
@@ -66,19 +69,27 @@ export const LIST: Codec = {
       : undefined,
 };
 
-/** The empty list is written `[]`, because an empty field has no value at all. */
+/**
+ * The codec for one string or a list. The empty list is written `[]`, because an empty field has no value at
+ * all.
+ */
 export const ONE_OR_LIST: Codec = {
   toText: (json) => (compactJson(json) === '[]' ? '[]' : LIST.toText(json)),
   toJson: (text) => (text.trim() === '[]' ? '[]' : (text.includes(',') ? LIST : TEXT).toJson(text)),
 };
 
-/** Where a source starts. A date needs no `time:` before it; the broker reads it. */
+/**
+ * The codec for the start of a source. A date needs no `time:` prefix, and is left to the broker to parse.
+ */
 export const START: Codec = {
   toText: unquote,
   toJson: (text) => TEXT.toJson(/^(?![a-z]+:|\d+$).*\d/.test(text) ? `time:${text}` : text),
 };
 
-/** The name of an object's member. The member keeps its place, also while another one has the same name. */
+/**
+ * The codec for the name of an object's field. The field keeps its position, even while another field has the
+ * same name.
+ */
 export function nameAt(index: number): Codec {
   return {
     toText: (json) => readFields(json)[index]?.name ?? '',
@@ -87,7 +98,10 @@ export function nameAt(index: number): Codec {
   };
 }
 
-/** The main member of an object. Its other members stay; an empty field removes the whole object. */
+/**
+ * The codec for the main field of an object. The other fields are kept, but an empty input removes the whole
+ * object.
+ */
 export function inObject(name: string, codec: Codec): Codec {
   return {
     toText: (json) => codec.toText(textAt(json, `/${name}`) ?? ''),

@@ -1,5 +1,5 @@
-// The document that the user edits. Its JSON text is the only state: the form reads and changes parts of that text,
-// so form and JSON always agree, and the form loses nothing that it does not show.
+// The processor definition that the user edits. Its JSON text is the only state: the form reads and changes
+// parts of that text, so form and JSON always agree, and the form loses nothing that it does not show.
 
 import type { ApiError } from '../../../api/client';
 import { setAt } from '../../../records/edit';
@@ -26,17 +26,17 @@ export class Draft {
     return unquote(this.get(pointer) ?? '');
   }
 
-  /** The names of an object's members, or the indexes of an array. */
+  /** The field names of the object at a pointer, or the indexes of the array there. */
   names(pointer: string): string[] {
     return [...new Set(readFields(this.get(pointer) ?? '').map(({ name }) => name))];
   }
 
-  /** What the broker says about this place, and not about a part of it. */
+  /** The broker's error for exactly this pointer, ignoring errors for anything below it. */
   errorOnlyAt(pointer: string): string | undefined {
     return this.error?.problem?.errors?.find((error) => error.pointer === pointer)?.detail;
   }
 
-  /** `undefined` removes the part. */
+  /** Sets the JSON text at a pointer. `undefined` removes the value. */
   set(pointer: string, json: string | undefined): void {
     this.text = indentJson(setAt(this.text, pointer, json));
     if (this.error?.at(pointer)) this.error = undefined;

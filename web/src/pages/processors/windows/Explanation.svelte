@@ -22,7 +22,10 @@
   }: { name: string; document: Schemas['ProcessorDocument']; window: WindowValue; late: LateRecord[] } =
     $props();
 
-  /** The broker reads the records again for each explanation, so it is not requested with every change. */
+  /**
+   * The refresh interval of the explanation. The broker reads the records again for each one, so it is not
+   * requested on every change.
+   */
   const REFRESH_MS = 5000;
 
   const { key, start, open } = $derived(window);

@@ -13,10 +13,13 @@
     selected?: WindowValue;
     /** Whether the processor keeps its late records. */
     hasLate: boolean;
-    /** `stepwise` is true for arrow keys, whose steps do not belong in the browser's history. */
+    /**
+     * Selects a window. `stepwise` is true for arrow keys, whose steps do not belong in the browser's
+     * history.
+     */
     onselect: (window: WindowValue, stepwise: boolean) => void;
     search: Snippet;
-    /** What a selected window shows. */
+    /** The words for what a selected window shows besides its value, such as "its records". */
     details?: string;
   }
   let {

@@ -49,7 +49,7 @@
       chooseWindow(row?.windows ?? []),
   );
 
-  /** The key is in the address as JSON, because it can be empty. */
+  /** Selects a window. The URL has its key as JSON, because a key can be empty. */
   function select({ key, start }: { key: string; start: number }, replace = false) {
     router.setQuery({ key: JSON.stringify(key), window: start }, { replace });
   }

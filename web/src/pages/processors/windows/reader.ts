@@ -1,4 +1,4 @@
-// Reads the windows of a processor again and again, and parses each record of its topics only once.
+// Polls the windows of a processor, and parses each record of its topics only once.
 
 import type { Schemas } from '../../../api/client';
 import { RecentRecords } from '../../../api/reads';

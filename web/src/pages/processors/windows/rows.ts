@@ -12,9 +12,9 @@ export interface WindowValue {
   key: string;
   start: number;
   end: number;
-  /** JSON text; absent in a tombstone. */
+  /** The value as JSON text; absent in a tombstone. */
   value?: string;
-  /** Only for the picture: the value, or its first field that is a number. */
+  /** The number that the chart draws: the value, or its first numeric field. It has no other use. */
   level?: number;
   open: boolean;
   /** The row in the sink, if the window does not come from the state. */
@@ -29,7 +29,7 @@ export interface LateRecord {
 
 export interface KeyRow<Late = Pick<LateRecord, 'key' | 'time'>> {
   key: string;
-  /** Oldest first. */
+  /** The key's windows, oldest first. */
   windows: WindowValue[];
   late: Late[];
 }
@@ -44,7 +44,10 @@ export function fromState({
   return { key, start: window_start ?? 0, end: window_end ?? 0, value, level: levelOf(value), open };
 }
 
-/** Returns `undefined` for a record that is no row of a window. A row of SQL has its window only in the key. */
+/**
+ * Parses a sink record as a window; `undefined` if it is not the row of a window. A row written by SQL has
+ * its window only in the key.
+ */
 export function fromSink(row: StoredRecord, isSql = false): WindowValue | undefined {
   const envelope = isSql ? row.key : (row.value_text ?? row.key);
   const fields = new Map(readFields(envelope ?? '').map(({ name, text }) => [name, text]));
@@ -63,7 +66,7 @@ export function fromSink(row: StoredRecord, isSql = false): WindowValue | undefi
   };
 }
 
-/** The row of an aggregate without windows. */
+/** Parses the row of an aggregate without windows. */
 export function fromRunningRow(row: StoredRecord): WindowValue {
   const value = textAt(row.value_text ?? '', '/value');
   return { key: row.key ?? '', start: 0, end: 0, value, level: levelOf(value ?? ''), open: true, row };
@@ -88,7 +91,10 @@ export function fromLate(record: StoredRecord, document: Partial<Schemas['Proces
   return { key, time, record };
 }
 
-/** Of several values of one window, the last one counts. The key with the largest total comes first. */
+/**
+ * Groups windows and late records by key, largest total first. Of several values for one window, the last one
+ * counts.
+ */
 export function rowsOf<Late extends { key: string }>(values: WindowValue[], late: Late[]): KeyRow<Late>[] {
   const newest = new Map(values.map((window) => [`${window.start} ${window.end} ${window.key}`, window]));
   const windows = groupBy(
@@ -109,7 +115,10 @@ export function rowsOf<Late extends { key: string }>(values: WindowValue[], late
     .sort((a, b) => b.total - a.total || a.key.localeCompare(b.key));
 }
 
-/** The window to select at first: the largest of the last four. Those in the state come first, because only they can be explained. */
+/**
+ * The window to select initially: the largest of the last four. Windows in the state are preferred, because
+ * only they can be explained.
+ */
 export function chooseWindow(windows: WindowValue[]): WindowValue | undefined {
   const inState = windows.filter(isInState);
   const recent = (inState.length > 0 ? inState : windows).slice(-4);

@@ -27,7 +27,7 @@ export function timingOf({ tumbling, hopping, sliding, session }: Schemas['Proce
   };
 }
 
-/** At most about `count` round times of the browser's zone. */
+/** The ticks of the time axis: at most about `count` times that are round in the browser's time zone. */
 export function ticksBetween(from: number, to: number, count: number): { time: number; label: string }[] {
   const step = roundStep(to - from, Math.max(1, count));
   return findTicks(from, to, step).map((time) => {

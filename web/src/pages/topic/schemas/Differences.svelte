@@ -9,7 +9,7 @@
 
   const MARKS = { same: ' ', added: '+', removed: '-' };
   const ELEMENTS = { same: 'span', added: 'ins', removed: 'del' };
-  /** Of a longer run of equal lines, only so many are shown at each end. */
+  /** The number of lines shown at each end of a longer run of equal lines. */
   const CONTEXT_LINES = 12;
 
   const runs = $derived(compareLines(other ? formatSchema(other) : text, text));

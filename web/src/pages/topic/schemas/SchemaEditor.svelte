@@ -31,7 +31,10 @@
   let draft = $state(untrack(() => draftOf(subject)));
   let tried = $state.raw<{ input: string; run: Schemas['SchemaDryRun'] }>();
 
-  /** A result is shown only for the schema and the level that it is about. */
+  /**
+   * The input of the check. A result is shown only for the schema and the compatibility level that it is
+   * about.
+   */
   const input = $derived(JSON.stringify([draft, subject.level, subject.isLenient]));
   const run = $derived(tried?.input === input ? tried.run : undefined);
 

@@ -16,7 +16,7 @@
 
   let { topic, onchange }: { topic: Topic; onchange: () => void } = $props();
 
-  /** A topic of dead letters has the subjects of its source. */
+  /** The topic whose subjects are shown. A dead-letter topic has the subjects of its source. */
   const source = $derived(topic.name.replace(/\.dead-letter$/, ''));
   const part = $derived(router.query('part') === 'key' ? 'key' : 'value');
   const id = $derived(Number(router.query('schema')));

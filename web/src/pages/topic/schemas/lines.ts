@@ -4,7 +4,7 @@ import type { Schemas } from '../../../api/client';
 import { compactJson, objectOf } from '../../../records/edit';
 import { readFields, tokenize } from '../../../records/json';
 
-/** Lines that follow each other. */
+/** Consecutive lines that are all unchanged, added or removed. */
 export interface Run {
   kind: 'same' | 'added' | 'removed';
   lines: string[];
@@ -12,17 +12,20 @@ export interface Run {
 
 const FIRST_ATTRIBUTES = ['name', 'namespace', 'type', 'logicalType'];
 const LINE_CHARACTERS = 80;
-/** With more pairs of lines between the first and the last difference, all of these lines count as replaced. */
+/**
+ * The maximum number of line pairs to compare between the first and the last difference. With more, all of
+ * those lines count as replaced.
+ */
 const PAIRS_MAX = 4_000_000;
 
-/** The same layout for all versions, however they were written. */
+/** Formats a schema, so that all versions have the same layout however they were written. */
 export function formatSchema({ schemaType, schema }: Schemas['SchemaContent']): string {
   if (schemaType === 'PROTOBUF') return schema.trimEnd();
   const text = compactJson(schema);
   return formatJson(schemaType === 'JSON' ? text : sortAttributes(text), '');
 }
 
-/** Keeps the longest common sequence of lines. A comma at the end of a line is no difference. */
+/** Diffs two texts by their longest common subsequence of lines. A comma at the end of a line is ignored. */
 export function compareLines(oldText: string, newText: string): Run[] {
   const oldLines = oldText.split('\n');
   const newLines = newText.split('\n');
@@ -53,7 +56,7 @@ export function compareLines(oldText: string, newText: string): Run[] {
   return runs;
 }
 
-/** The indexes of the lines of the longest common sequence. */
+/** The index pairs of the lines in the longest common subsequence. */
 function matchLines(before: string[], after: string[]): [number, number][] {
   if (before.length * after.length > PAIRS_MAX) return [];
   // For each pair of indexes, the length of that sequence from there on.
@@ -89,7 +92,10 @@ function withoutComma(line: string): string {
   return line.replace(/,$/, '');
 }
 
-/** In Avro, the order of attributes has no meaning, and each library has its own. A default is data, and stays as it is. */
+/**
+ * Sorts the attributes of an Avro schema. Their order has no meaning, and each library has its own. A default
+ * is data, and stays as it is.
+ */
 function sortAttributes(text: string): string {
   const members = readFields(text).map(({ name, text }) => ({
     name,
@@ -104,7 +110,10 @@ function rankOf(attribute: string): number {
   return FIRST_ATTRIBUTES.includes(attribute) ? FIRST_ATTRIBUTES.indexOf(attribute) : FIRST_ATTRIBUTES.length;
 }
 
-/** What is short and has no object inside stays on one line, such as a plain field. So a new field is one new line. */
+/**
+ * Indents JSON. A short value with no object inside, such as a plain field, stays on one line, so a new field
+ * is one new line.
+ */
 function formatJson(text: string, indent: string): string {
   if (text.length <= LINE_CHARACTERS && !text.includes('{', 1))
     return Array.from(tokenize(text), ({ kind, text }) =>

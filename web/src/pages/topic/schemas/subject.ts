@@ -7,7 +7,7 @@ export type SchemaType = keyof typeof TYPES;
 
 export interface Subject {
   name: string;
-  /** Oldest first, also those that are deleted softly. */
+  /** All versions, oldest first, including soft-deleted ones. */
   versions: Version[];
   /** The last version that is not deleted. */
   latest?: Version;
@@ -43,7 +43,7 @@ export function typeOf({ schemaType = 'AVRO' }: Schemas['SchemaContent']): Schem
   return schemaType as SchemaType;
 }
 
-/** A subject that does not exist has no versions. */
+/** Reads a subject. One that does not exist has no versions. */
 export async function readSubject(name: string): Promise<Subject> {
   const [schemas, config] = await Promise.all([
     unwrap(api.GET('/schemas', { params: { query: { subjectPrefix: name, deleted: true } } })),
