@@ -262,6 +262,11 @@ pub(crate) fn may_import(interface: &str) -> bool {
     [HOST, RECORDS, TYPES, COMPONENTIZE_PY_TYPES].contains(&interface) || interface.starts_with("wasi:")
 }
 
+/// Whether a component imports this interface.
+pub(crate) fn imports(component: &Component, interface: &str) -> bool {
+    component.component_type().imports(component.engine()).any(|(name, _)| name == interface)
+}
+
 /// Whether a component exports this interface.
 pub(crate) fn exports(component: &Component, interface: &str) -> bool {
     component.get_export_index(None, interface).is_some()

@@ -7,7 +7,7 @@ use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, InstancePre, Linker, ResourceType, WasmStr};
 use wasmtime::{StoreContextMut, Trap};
 
-use crate::contract::{COMPONENTIZE_PY_TYPES, HOST, Level};
+use crate::contract::{HOST, Level};
 use crate::engine::Meter;
 use crate::records::link_records;
 use crate::state::State;
@@ -19,11 +19,12 @@ pub(crate) fn link(component: &Component) -> Result<InstancePre<State>, ModuleLo
     link_host(&mut linker).expect("each name is linked once");
     link_records(&mut linker).expect("each name is linked once");
     for (name, item) in component.component_type().imports(component.engine()) {
-        let instance = match item.ty {
-            ComponentItem::ComponentInstance(instance) if name.starts_with("wasi:") => instance,
-            ComponentItem::ComponentInstance(_) | ComponentItem::Type(_) => continue,
-            _ => return Err(ModuleLoadError::Import { import: name.to_owned() }),
+        let ComponentItem::ComponentInstance(instance) = item.ty else {
+            return Err(ModuleLoadError::Import { import: name.to_owned() });
         };
+        if !name.starts_with("wasi:") {
+            continue;
+        }
         let mut linked = linker.instance(name).map_err(|error| import_error(name, &error))?;
         for (export, item) in instance.exports(component.engine()) {
             match item.ty {
@@ -43,13 +44,6 @@ pub(crate) fn link(component: &Component) -> Result<InstancePre<State>, ModuleLo
         }
     }
     linker.instantiate_pre(component).map_err(|error| ModuleLoadError::Import { import: format!("{error:#}") })
-}
-
-/// Whether a component imports a type, or the types of componentize-py.
-pub(crate) fn imports_types(component: &Component) -> bool {
-    let ty = component.component_type();
-    let mut imports = ty.imports(component.engine());
-    imports.any(|(name, item)| name == COMPONENTIZE_PY_TYPES || matches!(item.ty, ComponentItem::Type(_)))
 }
 
 fn import_error(name: &str, error: &wasmtime::Error) -> ModuleLoadError {

@@ -50,9 +50,16 @@ pub(crate) fn inspect(wasm: &[u8], memory_bytes_max: usize) -> Result<Form, Modu
         (_, true) => Form::Core { wasi: false },
         _ => return Err(ModuleLoadError::Invalid { detail: "it is not a WebAssembly file".to_owned() }),
     };
-    let open = Vec::new();
-    let exports = Vec::new();
-    let mut inspector = Inspector { form, memory_bytes_max, open, parts: 0, functions: 0, items: 0, exports };
+    let mut inspector = Inspector {
+        form,
+        memory_bytes_max,
+        open: Vec::new(),
+        parts: 0,
+        functions: 0,
+        items: 0,
+        exports: Vec::new(),
+        has_python_types: false,
+    };
     for payload in Parser::new(0).parse_all(wasm) {
         inspector.payload(payload.map_err(invalid)?)?;
     }
@@ -72,6 +79,8 @@ struct Inspector {
     items: u64,
     /// The instances that the outermost component exports.
     exports: Vec<String>,
+    /// Whether the outermost component has imported [`contract::COMPONENTIZE_PY_TYPES`] so far.
+    has_python_types: bool,
 }
 
 impl Inspector {
@@ -180,16 +189,21 @@ impl Inspector {
     }
 
     fn component_import(&mut self, name: &str, ty: ComponentTypeRef) -> Result<(), ModuleLoadError> {
+        if self.open.len() > 1 {
+            return Ok(());
+        }
         let is_allowed = match ty {
             ComponentTypeRef::Instance(_) => contract::may_import(name),
-            // Another name for a type needs nothing from the host.
-            ComponentTypeRef::Type(TypeBounds::Eq(_)) => true,
+            // Older nodes reject type aliases, and a compiled component no longer lists them. So only a module that
+            // already needs `Feature::TypeImports` for its interface may import them.
+            ComponentTypeRef::Type(TypeBounds::Eq(_)) => self.has_python_types,
             _ => false,
         };
-        match self.open.len() > 1 || is_allowed {
-            true => Ok(()),
-            false => Err(ModuleLoadError::Import { import: name.to_owned() }),
+        if !is_allowed {
+            return Err(ModuleLoadError::Import { import: name.to_owned() });
         }
+        self.has_python_types |= name == contract::COMPONENTIZE_PY_TYPES;
+        Ok(())
     }
 
     fn check_memory(&self, initial_pages: u64) -> Result<(), ModuleLoadError> {

@@ -19,11 +19,13 @@ use levada_extension::{
 };
 use levada_model::limits::{MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST};
 
-use crate::contract::{AGGREGATOR_JSON, CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANSFORM, TRANSFORM_JSON, exports};
+use crate::contract::{
+    AGGREGATOR_JSON, COMPONENTIZE_PY_TYPES, CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANSFORM, TRANSFORM_JSON, exports,
+    imports,
+};
 use crate::deadline::thread_cpu;
 use crate::engine::Meter;
 use crate::host::Inner;
-use crate::imports::imports_types;
 use crate::instance::{CallUsage, InstanceTemplate};
 use crate::schema::Schema;
 use crate::telemetry::CallEnd;
@@ -69,8 +71,8 @@ impl Version {
         let has_flat_transform = exports(component, TRANSFORM);
         let has_json_transform = exports(component, TRANSFORM_JSON);
         let has_json_aggregator = exports(component, AGGREGATOR_JSON);
-        let imports_records = component.component_type().imports(component.engine()).any(|(name, _)| name == RECORDS);
-        let imports_types = imports_types(component);
+        let imports_records = imports(component, RECORDS);
+        let imports_types = imports(component, COMPONENTIZE_PY_TYPES);
         let continues = template.script.is_some() && exports(component, CONTINUE_AFTER_EXCEPTIONS);
         Arc::new_cyclic(|this| Self {
             this: this.clone(),

@@ -4,7 +4,8 @@ use std::assert_matches;
 
 use levada_extension::ModuleLoadError;
 use wasm_encoder::{
-    ComponentImportSection, ComponentSection, ComponentTypeRef, ComponentTypeSection, PrimitiveValType, TypeBounds,
+    ComponentImportSection, ComponentSection, ComponentTypeRef, ComponentTypeSection, InstanceType, PrimitiveValType,
+    TypeBounds,
 };
 use wasmparser::Validator;
 use wit_component::ComponentEncoder;
@@ -107,20 +108,31 @@ fn the_types_of_componentize_py_may_be_imported_but_no_function() {
 }
 
 #[test]
-fn only_a_module_that_imports_a_type_needs_the_feature() {
+fn a_module_can_import_a_type_only_if_it_needs_the_feature() {
     let core = Guest::new().build();
-    let mut component =
-        ComponentEncoder::default().module(&core).and_then(|encoder| encoder.encode()).expect("a component");
-    let bench = Bench::new();
-    assert!(!bench.compile(&component).expect("it loads").needs_type_imports());
-
-    let next_type = Validator::new().validate_all(&component).expect("it is valid").as_ref().component_type_count();
+    let plain = ComponentEncoder::default().module(&core).and_then(|encoder| encoder.encode()).expect("a component");
+    let next_type = Validator::new().validate_all(&plain).expect("it is valid").as_ref().component_type_count();
     let mut types = ComponentTypeSection::new();
-    types.defined_type().record([("count", PrimitiveValType::U32)]);
-    types.append_to_component(&mut component);
-    let mut imports = ComponentImportSection::new();
-    imports.import("symbols", ComponentTypeRef::Type(TypeBounds::Eq(next_type))).append_to_component(&mut component);
-    assert!(bench.compile(&component).expect("it loads").needs_type_imports());
+    types.instance(&InstanceType::new()).defined_type().record([("count", PrimitiveValType::U32)]);
+    let interface = ("componentize-py:init/types", ComponentTypeRef::Instance(next_type));
+    let alias = ("symbols", ComponentTypeRef::Type(TypeBounds::Eq(next_type + 1)));
+
+    let bench = Bench::new();
+    for (imported, expected) in [
+        (&[][..], Ok(false)),
+        (&[interface], Ok(true)),
+        (&[interface, alias], Ok(true)),
+        (&[alias], Err(ModuleLoadError::Import { import: "symbols".to_owned() })),
+    ] {
+        let mut imports = ComponentImportSection::new();
+        for (name, ty) in imported {
+            imports.import(*name, *ty);
+        }
+        let mut component = plain.clone();
+        types.append_to_component(&mut component);
+        imports.append_to_component(&mut component);
+        assert_eq!(bench.compile(component).map(|version| version.needs_type_imports()), expected, "{imported:?}");
+    }
 }
 
 #[test]
