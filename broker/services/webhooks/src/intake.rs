@@ -32,8 +32,8 @@ pub(crate) struct Intake {
 
 /// Why a sender cannot ask for records now.
 pub(crate) enum Stop {
-    /// The coordinator is loading, or has moved.
-    Coordinator,
+    /// A retry is expected to work, for example because the coordinator is loading or has moved.
+    Transient,
     /// Users should see this reason.
     Error(String),
 }
@@ -153,7 +153,9 @@ impl Intake {
 impl From<QueueError> for Stop {
     fn from(error: QueueError) -> Self {
         match error {
-            QueueError::Group(_) => Self::Coordinator,
+            QueueError::Group(_) => Self::Transient,
+            // Authentication was enabled while a receive of `anonymous` waited. The next one runs as the operator.
+            QueueError::Denied(denied) if denied.needs_login() => Self::Transient,
             QueueError::Denied(denied) => Self::Error(format!("its owner {denied}")),
             error => Self::Error(error.to_string()),
         }

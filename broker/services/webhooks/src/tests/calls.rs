@@ -311,3 +311,16 @@ fn a_url_that_an_earlier_release_encoded_differently_keeps_its_owner() {
     let (new, _) = to_image(&document, Some(&old), (me(), name("in")), Timestamp(0)).expect("it is valid");
     assert_eq!(new.owner, Principal::named("ada"));
 }
+
+#[test]
+fn enabling_authentication_is_no_failure_of_a_webhook() {
+    simulate(1, async {
+        let (_cluster, node, receiver) = start(1, &[]).await;
+        node.put(json!({})).await;
+        pass(SECOND).await;
+        change(&node, AccessChange::Grant(ada(), grant(NEEDED[0]))).await;
+        add_as_operator(&node, "1").await;
+        receiver.until_posts(1).await;
+        assert_eq!(node.last_error().await.map(|error| error.reason), None);
+    });
+}
