@@ -141,7 +141,7 @@ impl InletService {
         Ok(Inlet {
             name: name.to_string(),
             url: format!("/in/{name}"),
-            owner: inlet.owner.to_string(),
+            owner: self.engine.owner(&inlet.owner).to_string(),
             waiting: self.why_waiting(inlet),
             document: document_of(inlet)?,
             has_secret: matches!(inlet.login, InletLogin::Secret { .. }),

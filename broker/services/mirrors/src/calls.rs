@@ -64,7 +64,7 @@ impl MirrorService {
             }
             if is_dry_run {
                 let status = if is_changed { None } else { self.status(name).await }.unwrap_or_default();
-                return Ok((with_checks(describe(name, mirror, status)?, checked, is_changed), false));
+                return Ok((with_checks(self.describe(name, mirror, status)?, checked, is_changed), false));
             }
             if is_changed && !self.store(who, name, old, commands, &checked).await? {
                 continue;
@@ -109,7 +109,7 @@ impl MirrorService {
     pub async fn pause(&self, who: &Principal, name: &MirrorName) -> Result<Mirror, MirrorError> {
         let mirror = self.find(who, name, Operation::Alter).await?;
         let status = self.pause_for(who, name, &mirror).await?;
-        describe(name, &mirror, status)
+        self.describe(name, &mirror, status)
     }
 
     /// Starts a paused mirror again, with a copy.
@@ -272,7 +272,7 @@ impl MirrorService {
 
     async fn with_status(&self, name: &MirrorName, mirror: &MirrorImage) -> Result<Mirror, MirrorError> {
         let status = self.status(name).await;
-        describe(name, mirror, status.unwrap_or_else(|| self.runners.idle_status(name, mirror)))
+        self.describe(name, mirror, status.unwrap_or_else(|| self.runners.idle_status(name, mirror)))
     }
 
     /// The mirror, once a change has taken effect.
@@ -280,20 +280,20 @@ impl MirrorService {
         let status = self.settle(name).await;
         let image = self.runners.engine.image();
         let mirror = image.mirrors.get(name).ok_or_else(|| MirrorError::NotFound(name.clone()))?;
-        describe(name, mirror, status.unwrap_or_else(|| self.runners.idle_status(name, mirror)))
+        self.describe(name, mirror, status.unwrap_or_else(|| self.runners.idle_status(name, mirror)))
     }
-}
 
-fn describe(name: &MirrorName, mirror: &MirrorImage, status: MirrorStatus) -> Result<Mirror, MirrorError> {
-    Ok(Mirror {
-        name: name.to_string(),
-        owner: mirror.spec.owner.to_string(),
-        document: shown_document(&mirror.spec)?,
-        has_password: matches!(mirror.spec.password, MirrorPassword::Secret(_)),
-        needs_password: mirror.spec.password == MirrorPassword::Missing,
-        status,
-        changed: None,
-    })
+    fn describe(&self, name: &MirrorName, mirror: &MirrorImage, status: MirrorStatus) -> Result<Mirror, MirrorError> {
+        Ok(Mirror {
+            name: name.to_string(),
+            owner: self.runners.engine.owner(&mirror.spec.owner).to_string(),
+            document: shown_document(&mirror.spec)?,
+            has_password: matches!(mirror.spec.password, MirrorPassword::Secret(_)),
+            needs_password: mirror.spec.password == MirrorPassword::Missing,
+            status,
+            changed: None,
+        })
+    }
 }
 
 /// The answer to a PUT. It lists the tables of the check, with their states if the task knows them.

@@ -78,7 +78,7 @@ impl WebhookService {
             if change.is_some() {
                 let is_generated = old.is_none() && document.secret.is_none();
                 let secret = is_generated.then(|| SecretText(webhook.secret.expose().to_owned()));
-                return Ok((Webhook { secret, ..describe(&engine.image(), queue, &webhook) }, old.is_none()));
+                return Ok((Webhook { secret, ..describe(engine, queue, &webhook) }, old.is_none()));
             }
         }
     }
@@ -95,8 +95,7 @@ impl WebhookService {
         // Without a quorum, it shows what this node knows.
         let _ = engine.catch_up().await;
         let stored = self.stored(who, queue).await?;
-        let mut webhook =
-            Webhook { last_error: self.last_error(queue).await, ..describe(&engine.image(), queue, &stored) };
+        let mut webhook = Webhook { last_error: self.last_error(queue).await, ..describe(engine, queue, &stored) };
         if engine.check_access(who, Operation::Alter, Resource::Group(queue)).is_err() {
             webhook.url = format!("{}/…", origin_of(&webhook.url));
         }

@@ -7,7 +7,8 @@ use std::ops::RangeInclusive;
 
 use levada_access::Secret;
 use levada_api::{PutWebhook, SecretText, Webhook, WebhookBodyWord};
-use levada_metadata::{Image, WebhookBody, WebhookImage, WebhookReplies};
+use levada_engine::EngineHandle;
+use levada_metadata::{WebhookBody, WebhookImage, WebhookReplies};
 use levada_model::limits::{
     WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_CONCURRENCY_MAX, WEBHOOK_TEXT_BYTES_MAX, WEBHOOK_TIMEOUT_MS_DEFAULT,
     WEBHOOK_TIMEOUT_MS_MAX,
@@ -119,10 +120,10 @@ pub(crate) fn features_of(webhook: &WebhookImage) -> Vec<(&'static str, Feature)
 }
 
 /// The row as responses show it, without a secret and a last error.
-pub(crate) fn describe(image: &Image, queue: &GroupName, webhook: &WebhookImage) -> Webhook {
+pub(crate) fn describe(engine: &EngineHandle, queue: &GroupName, webhook: &WebhookImage) -> Webhook {
     Webhook {
         queue: queue.to_string(),
-        owner: webhook.owner.to_string(),
+        owner: engine.owner(&webhook.owner).to_string(),
         url: webhook.url.expose().to_owned(),
         concurrency: webhook.concurrency,
         timeout_ms: webhook.timeout_ms,
@@ -135,7 +136,7 @@ pub(crate) fn describe(image: &Image, queue: &GroupName, webhook: &WebhookImage)
         reply_with_record: webhook.replies.as_ref().is_some_and(|replies| replies.with_record),
         reply_statuses: webhook.replies.as_ref().map(|replies| replies.statuses.clone()).unwrap_or_default(),
         warning: webhook.replies.as_ref().and_then(|replies| {
-            image.reply_cycle_warning(&[&webhook.topic], [replies.topic.clone()].into_iter().collect_tree())
+            engine.image().reply_cycle_warning(&[&webhook.topic], [replies.topic.clone()].into_iter().collect_tree())
         }),
         has_headers: !webhook.headers.is_empty(),
         header_names: webhook.headers.keys().cloned().collect(),

@@ -65,6 +65,27 @@ async fn the_first_principal_turns_the_login_on_and_ends_auth_off() {
     assert_eq!(broker.status("/v1/topics", None).await, 200);
 }
 
+#[test]
+fn what_was_created_without_a_login_is_shown_as_the_property_of_the_operator() {
+    let home = Home::new();
+    let broker = home.start("--webhook-allow=127.0.0.1");
+    broker.levada("topic create t").ok();
+    broker.levada("queue create q --topic t").ok();
+    // The topic stays empty, so nothing is sent.
+    broker.levada("queue webhook set q http://127.0.0.1:9/").ok();
+    broker.levada("inlet set i --topic t").ok();
+    let owners = || {
+        [("queue describe q", "/owner"), ("queue webhook show q", "/owner"), ("inlet show i", "/inlet/owner")].map(
+            |(command, field)| {
+                broker.levada(&format!("{command} --output json")).json().pointer(field).cloned().expect("an owner")
+            },
+        )
+    };
+    assert_eq!(owners(), ["anonymous"; 3]);
+    broker.levada("token create a").ok();
+    assert_eq!(owners(), ["operator"; 3]);
+}
+
 #[tokio::test]
 async fn the_link_goes_to_a_terminal_but_not_to_a_pipe_or_the_journal() {
     let home = Home::new();
