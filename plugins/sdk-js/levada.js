@@ -141,11 +141,21 @@ function shown(value) {
   if (typeof value !== 'object') return String(value);
   if (value instanceof Error) return failure(value);
   try {
-    return JSON.stringify(value) ?? String(value);
+    return JSON.stringify(value, printable) ?? String(value);
   } catch {
     // Such as an object that contains itself.
     return String(value);
   }
+}
+
+/**
+ * Replaces the values that JSON would print as `{}` or `null`.
+ * @param {string} _name
+ * @param {unknown} value
+ */
+function printable(_name, value) {
+  if (value instanceof Map || value instanceof Set) return [...value];
+  return typeof value === 'number' && !isFinite(value) ? String(value) : value;
 }
 
 // Keeps or drops records. `keep(record, config, call)` returns true or false. A record has `key`, `value` (undefined in a tombstone),

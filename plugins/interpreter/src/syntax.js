@@ -46,8 +46,33 @@ export function evaluate(text, sdk, { isStrict }) {
     const start = value ? ';0,' : ';';
     code = before + start + found[0].slice(start.length).replace(/./g, ' ') + code.slice(index + found[0].length);
   }
-  const run = globalEval(`(${Object.keys(scope)}) => function () { ${isStrict ? "'use strict';" : ''} ${code}\n}`);
+  const run = compile(Object.keys(scope), `${isStrict ? "'use strict';" : ''} ${code}`);
   return run(...Object.values(scope))();
+}
+
+/**
+ * Returns a function that takes the values of the names, and returns a function with this body.
+ * @param {string[]} names
+ * @param {string} body
+ */
+function compile(names, body) {
+  try {
+    return globalEval(`(${names}) => function () { ${body}\n}`);
+  } catch (error) {
+    // Outside of an async function, the parser takes `await` for a variable, and rejects what follows it.
+    if (isValid(`async () => { ${body}\n}`)) error.message = 'a script cannot use await; compute the value without a promise';
+    throw error;
+  }
+}
+
+/** @param {string} expression a function, which is not called */
+function isValid(expression) {
+  try {
+    globalEval(expression);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /**

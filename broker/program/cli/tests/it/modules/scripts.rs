@@ -27,6 +27,7 @@ fn scripts_of_all_worlds_and_functions_run_and_survive_a_restart() {
     an_error_names_its_line(&server);
     scripts_share_no_instance(&server);
     a_clone_keeps_the_digits(&server);
+    the_log_shows_what_json_would_lose(&server);
     unsigned_integers_cross_the_bindings(&server);
     functions_have_a_body(&server);
     a_function_without_parameters_makes_ids_and_keeps_its_module(&server);
@@ -90,6 +91,10 @@ fn an_error_names_its_line(server: &Server) {
         ("\nimport _ from 'lodash';", "`levada module new NAME --world WORLD --lang js` (script.js:2)"),
         ("\n\nconst fs = require('fs');", "--lang js` (script.js:3)"),
         ("const z = await import('zod');", "not 'zod'"),
+        (
+            "\nconst x = await Promise.resolve(1);",
+            "a script cannot use await; compute the value without a promise (script.js:2)",
+        ),
         ("import { fliter } from 'levada';", "has no export fliter (script.js:1)"),
         ("import {\r\n  filter\r\n} from 'levada';\r\nlet a = ;\r\nlet b;", "';' (script.js:4)"),
         ("filter({\n  keep() {\n", "(script.js:2)"),
@@ -126,6 +131,13 @@ fn a_clone_keeps_the_digits(server: &Server) {
         let printed = server.pipe(&["module", "dry-run", "clone"], value);
         assert_eq!(printed.err.contains("may have the last digits of another number"), warns, "{printed:?}");
     }
+}
+
+fn the_log_shows_what_json_would_lose(server: &Server) {
+    let values = "new Map([['a', 1]]), new Set([2]), { n: NaN, large: 2n ** 60n }";
+    push(server, "logs", format!("filter({{ keep() {{ console.log({values}); return true }} }})")).ok();
+    let printed = server.pipe(&["module", "dry-run", "logs"], "{}");
+    assert!(printed.err.contains(r#"[["a",1]] [2] {"n":"NaN","large":1152921504606846976}"#), "{printed:?}");
 }
 
 /// Each record has its own seed, so some of them have the top bit.
