@@ -293,7 +293,7 @@ fn print(report: &ModuleDryRun, printer: &mut Printer) -> anyhow::Result<ExitCod
                 let numbers: Vec<_> =
                     all.iter().take(10).map(|difference| (difference.input + 1).to_string()).collect();
                 let more = if all.len() > 10 { ", …" } else { "" };
-                format!("the outputs differ for {} {inputs}: {}{more}", all.len(), numbers.join(", "))
+                format!("the outputs differ for {}: {}{more}", counted(all.len() as u64, inputs), numbers.join(", "))
             }
         });
     }
