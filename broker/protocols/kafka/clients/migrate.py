@@ -88,7 +88,7 @@ def work_on_kafka(move: Move) -> None:
     kafka.produce("sales", ["tea", "jam", "jam"], timestamp=START_MS + MINUTE_MS)
     streams = move.start_streams(f"bootstrap.servers={move.kafka_address}")
     kafka.produce("orders", orders(0, 9000))
-    wait_for(lambda: kafka.has_coordinator("billing"), True)
+    wait_for(lambda: kafka.has_coordinator("billing", "orders"), True)
     assert len(kafka.consume("orders", "billing", "earliest")) == 9000
     kafka.produce("stamped", orders(0, 10))
     kafka.produce("quiet", orders(0, 500))

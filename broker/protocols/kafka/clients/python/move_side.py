@@ -1,6 +1,7 @@
 """What applications and operators do on one side of a move, with librdkafka. Each of Kafka's own tools would start a JVM."""
 
 from collections.abc import Iterable
+from contextlib import closing
 from typing import Any
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
@@ -47,13 +48,14 @@ class Side:
     def commit(self, group: str, topic: str, offset: int) -> None:
         self.admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, offset)])])[group].result()
 
-    def has_coordinator(self, group: str) -> bool:
+    def has_coordinator(self, group: str, topic: str) -> bool:
         """A new Kafka creates its topic of offsets at the first use. A consumer of librdkafka reports an error meanwhile."""
-        try:
-            self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result()
-        except KafkaException:
-            return False
-        return True
+        # The admin client would crash on NOT_COORDINATOR: https://github.com/confluentinc/librdkafka/issues/5040
+        with closing(Consumer({**self.config, "group.id": group})) as consumer:
+            try:
+                return consumer.committed([TopicPartition(topic, 0)], TIMEOUT_S)[0].error is None
+            except KafkaException:
+                return False
 
     def has_members(self, group: str) -> bool:
         return bool(self.admin.describe_consumer_groups([group])[group].result().members)
