@@ -82,6 +82,17 @@ def test_a_persistent_query_gets_each_change_of_a_table(mirror: Mirror) -> None:
     assert mirror.broker.rows("SELECT n, orders FROM counts") == [(1, 2)]
 
 
+def test_a_mirror_from_before_authentication_belongs_to_the_operator(database: Postgres, start_broker: Callable[..., Broker]) -> None:
+    broker = start_broker()
+    mirror = Mirror(broker, database, "shop_db")
+    database.run(f"{ORDERS}; CREATE PUBLICATION levada FOR ALL TABLES")
+    mirror.set()
+    assert broker.call("GET", mirror.path)["owner"] == "anonymous"
+    token = (broker.door.data / "operator-token").read_text().strip()
+    broker.call("POST", "tokens", {"principal": "ada"}, token)
+    assert broker.call("GET", mirror.path, token=token)["owner"] == "operator"
+
+
 def test_a_mirror_has_the_permissions_of_its_owner(database: Postgres, start_broker: Callable[..., Broker]) -> None:
     broker = start_broker("--auth=on")
     mirror = Mirror(broker, database, "shop_db")
