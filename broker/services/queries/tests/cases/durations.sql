@@ -120,13 +120,16 @@ SELECT id AS v FROM plans WHERE period = INTERVAL 30 DAYS; -- rows: [1]
 SELECT id AS v FROM plans WHERE period IN (INTERVAL 1 WEEK, INTERVAL 2 WEEKS); -- rows: [3]
 SELECT id AS v FROM plans WHERE (period, id) > (INTERVAL 1 MONTH, 1) ORDER BY id; -- rows: [2,4]
 SELECT id AS v FROM plans ORDER BY period; -- rows: [3,1,2,4]
-SELECT id AS v FROM plans WHERE id < 4 ORDER BY period DESC LIMIT 1; -- rows: [2]
-SELECT period->months AS v FROM (SELECT DISTINCT period FROM plans WHERE id < 4 ORDER BY period DESC LIMIT 1); -- rows: [0]
+-- A persistent query compares the months first, and warns of that.
+CREATE TABLE top AS SELECT id FROM plans ORDER BY period DESC LIMIT 1; -- warning: by their months first
+SELECT id AS v FROM plans WHERE id < 4 ORDER BY period DESC LIMIT 1; -- rows: [2] -- stored: [1]
+SELECT period->months AS v FROM (SELECT DISTINCT period FROM plans WHERE id < 4 ORDER BY period DESC LIMIT 1);
+  -- rows: [0] -- stored: [1]
 SELECT MIN(id) AS v FROM plans GROUP BY period ORDER BY period; -- rows: [3,1,2,4]
 SELECT DISTINCT ON (period) id AS v FROM plans ORDER BY period, id; -- rows: [3,1,2,4]
-SELECT id AS v FROM plans QUALIFY ROW_NUMBER() OVER (ORDER BY period) = 2; -- rows: [1]
-SELECT MAX_BY(id, period) AS v FROM plans WHERE id < 4; -- rows: [2]
-SELECT ARRAY_AGG(id ORDER BY period) AS v FROM plans; -- rows: [[3,1,2,4]]
+SELECT id AS v FROM plans QUALIFY ROW_NUMBER() OVER (ORDER BY period) = 2; -- rows: [1] -- stored: [2]
+SELECT MAX_BY(id, period) AS v FROM plans WHERE id < 4; -- rows: [2] -- stored: [1]
+SELECT ARRAY_AGG(id ORDER BY period) AS v FROM plans; -- rows: [[3,1,2,4]] -- stored: [[3,2,1,4]]
 SELECT (PERCENTILE_DISC(1) WITHIN GROUP (ORDER BY period))->months AS v FROM plans WHERE id > 2; -- rows: [12]
 SELECT PERCENTILE_CONT(0.5) WITHIN GROUP (ORDER BY period) FROM plans; -- error: needs a number
 SELECT MAX_BY(id, (period, id)) AS v FROM plans; -- rows: [4] -- warning: by their months first
