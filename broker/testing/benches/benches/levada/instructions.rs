@@ -1,5 +1,5 @@
-//! The broker's instructions for each record, counted by callgrind: `.ci/instructions`. It times nothing, so it needs
-//! no quiet machine. It fails if a count is more than a tenth above the one in `instructions/counts.json`.
+//! The broker's instructions for each record, counted by callgrind: `.ci/instructions`. It fails if a count is more
+//! than a tenth above the one in `instructions/counts.json`.
 //!
 //! Further arguments select among the loads in `run`. The committed counts are those of the profile `dist` on x86-64.
 //! `LEVADA_BLESS=1` writes the new counts into the file.
