@@ -194,8 +194,8 @@ impl Inspector {
         }
         let is_allowed = match ty {
             ComponentTypeRef::Instance(_) => contract::may_import(name),
-            // Older nodes reject type aliases, and a compiled component no longer lists them. So only a module that
-            // already needs `Feature::TypeImports` for its interface may import them.
+            // Older nodes reject type aliases, and wasmtime omits them from a compiled component's imports. So only a
+            // module that already needs `Feature::TypeImports` for its interface may import them.
             ComponentTypeRef::Type(TypeBounds::Eq(_)) => self.has_python_types,
             _ => false,
         };
