@@ -141,7 +141,7 @@ function shown(value) {
   if (typeof value !== 'object') return String(value);
   if (value instanceof Error) return failure(value);
   try {
-    return JSON.stringify(value, printable) ?? String(value);
+    return JSON.stringify(value, printable.bind(null, new Map())) ?? String(value);
   } catch {
     // Such as an object that contains itself.
     return String(value);
@@ -150,11 +150,15 @@ function shown(value) {
 
 /**
  * Replaces the values that JSON would print as `{}` or `null`.
+ * @param {Map<unknown, unknown[]>} arrays one for each collection, so that JSON notices a collection that contains itself
  * @param {string} _name
  * @param {unknown} value
  */
-function printable(_name, value) {
-  if (value instanceof Map || value instanceof Set) return [...value];
+function printable(arrays, _name, value) {
+  if (value instanceof Map || value instanceof Set) {
+    if (!arrays.has(value)) arrays.set(value, [...value]);
+    return arrays.get(value);
+  }
   return typeof value === 'number' && !isFinite(value) ? String(value) : value;
 }
 

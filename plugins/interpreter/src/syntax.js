@@ -60,7 +60,8 @@ function compile(names, body) {
     return globalEval(`(${names}) => function () { ${body}\n}`);
   } catch (error) {
     // Outside of an async function, the parser takes `await` for a variable, and rejects what follows it.
-    if (isValid(`async () => { ${body}\n}`)) error.message = 'a script cannot use await; compute the value without a promise';
+    const usesAwait = isValid(`(${names}) => async function () { ${body}\n}`);
+    if (usesAwait) error.message = 'a script cannot use await; compute the value without a promise';
     throw error;
   }
 }

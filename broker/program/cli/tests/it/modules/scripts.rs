@@ -28,6 +28,7 @@ fn scripts_of_all_worlds_and_functions_run_and_survive_a_restart() {
     scripts_share_no_instance(&server);
     a_clone_keeps_the_digits(&server);
     the_log_shows_what_json_would_lose(&server);
+    a_comparison_names_the_records_that_differ(&server);
     unsigned_integers_cross_the_bindings(&server);
     functions_have_a_body(&server);
     a_function_without_parameters_makes_ids_and_keeps_its_module(&server);
@@ -95,6 +96,7 @@ fn an_error_names_its_line(server: &Server) {
             "\nconst x = await Promise.resolve(1);",
             "a script cannot use await; compute the value without a promise (script.js:2)",
         ),
+        ("import { log as class } from 'levada';", "SyntaxError"),
         ("import { fliter } from 'levada';", "has no export fliter (script.js:1)"),
         ("import {\r\n  filter\r\n} from 'levada';\r\nlet a = ;\r\nlet b;", "';' (script.js:4)"),
         ("filter({\n  keep() {\n", "(script.js:2)"),
@@ -134,10 +136,20 @@ fn a_clone_keeps_the_digits(server: &Server) {
 }
 
 fn the_log_shows_what_json_would_lose(server: &Server) {
-    let values = "new Map([['a', 1]]), new Set([2]), { n: NaN, large: 2n ** 60n }";
+    let values = "new Map([['a', 1]]), new Set([2]), { n: NaN, large: 2n ** 60n }, (s => s.add(s))(new Set())";
     push(server, "logs", format!("filter({{ keep() {{ console.log({values}); return true }} }})")).ok();
     let printed = server.pipe(&["module", "dry-run", "logs"], "{}");
-    assert!(printed.err.contains(r#"[["a",1]] [2] {"n":"NaN","large":1152921504606846976}"#), "{printed:?}");
+    let expected = r#"[["a",1]] [2] {"n":"NaN","large":1152921504606846976} [object Set]"#;
+    assert!(printed.err.contains(expected), "{printed:?}");
+}
+
+fn a_comparison_names_the_records_that_differ(server: &Server) {
+    push(server, "compared", KEEP_ALL).ok();
+    push(server, "compared", "filter({ keep: ({ value }) => value > 0 })").ok();
+    for (records, differing) in [("1\n0\n", "1 record: 2"), ("0\n1\n0\n", "2 records: 1, 3")] {
+        let printed = server.pipe(&["module", "dry-run", "compared", "--compare=1"], records).failed(1);
+        assert!(printed.contains(&format!("the outputs differ for {differing}")), "{printed}");
+    }
 }
 
 /// Each record has its own seed, so some of them have the top bit.
