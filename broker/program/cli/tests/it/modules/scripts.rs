@@ -96,7 +96,7 @@ fn an_error_names_its_line(server: &Server) {
             "\nconst x = await Promise.resolve(1);",
             "a script cannot use await; compute the value without a promise (script.js:2)",
         ),
-        ("import { log as class } from 'levada';", "SyntaxError"),
+        ("import { log as class } from 'levada';", "missing formal parameter (script.js:1)"),
         ("import { fliter } from 'levada';", "has no export fliter (script.js:1)"),
         ("import {\r\n  filter\r\n} from 'levada';\r\nlet a = ;\r\nlet b;", "';' (script.js:4)"),
         ("filter({\n  keep() {\n", "(script.js:2)"),
@@ -147,7 +147,7 @@ fn a_comparison_names_the_records_that_differ(server: &Server) {
     push(server, "compared", KEEP_ALL).ok();
     push(server, "compared", "filter({ keep: ({ value }) => value > 0 })").ok();
     for (records, differing) in [("1\n0\n", "1 record: 2"), ("0\n1\n0\n", "2 records: 1, 3")] {
-        let printed = server.pipe(&["module", "dry-run", "compared", "--compare=1"], records).failed(1);
+        let printed = server.pipe(&["module", "dry-run", "compared", "--compare=2"], records).failed(1);
         assert!(printed.contains(&format!("the outputs differ for {differing}")), "{printed}");
     }
 }
