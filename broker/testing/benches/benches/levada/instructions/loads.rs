@@ -1,6 +1,6 @@
 //! The loads whose instructions are counted. Each has orders of 100 bytes in one partition with `fsync`, and one client
 //! that sends one request at a time. So the broker does the same work on a slow machine as on a fast one. Only
-//! processors do a little more, because they end their batches and commit by the clock.
+//! stream processors do a little more, because timers end their batches and trigger their commits.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
