@@ -722,7 +722,10 @@ function transformModule(options, name, judge) {
   const transformJson = (json, timeMs, seed) =>
     run(name, (config) => {
       const records = fromJson(json);
-      for (let index = 0; index < records.length; index++) if (records[index].unreadable) markUnreadable(records[index]);
+      // Only a broker that takes exceptions sends such records.
+      if (script.exceptions) {
+        for (let index = 0; index < records.length; index++) if (records[index].unreadable) markUnreadable(records[index]);
+      }
       if (isRaw) addRawParts(records, fields);
       if (asksForKeys) for (let index = 0; index < records.length; index++) records[index].key = keyOf(index);
       if (Record) for (let index = 0; index < records.length; index++) Object.setPrototypeOf(records[index], Record);
