@@ -134,6 +134,10 @@ SELECT (PERCENTILE_DISC(1) WITHIN GROUP (ORDER BY period))->months AS v FROM pla
 SELECT PERCENTILE_CONT(0.5) WITHIN GROUP (ORDER BY period) FROM plans; -- error: needs a number
 SELECT MAX_BY(id, (period, id)) AS v FROM plans; -- rows: [4] -- warning: by their months first
 CREATE TABLE longest AS SELECT id, MAX_BY(id, period) AS v FROM plans GROUP BY id; -- warning: by their months first
+CREATE TABLE ranked AS SELECT id, ROW_NUMBER() OVER (ORDER BY period) AS place FROM plans QUALIFY place <= 2;
+  -- warning: by their months first
+CREATE TABLE ordered AS SELECT id % 2 AS parity, ARRAY_AGG(id ORDER BY period) AS v FROM plans GROUP BY id % 2;
+  -- warning: by their months first
 SELECT id FROM plans WHERE period > '1 month'; -- error: write ::INTERVAL after it
 SELECT SUM(period) FROM plans; -- error: write EXTRACT(EPOCH FROM period)
 SELECT COUNT(*) OVER (ORDER BY period RANGE 5 PRECEDING) FROM plans; -- error: needs a number or a time in ORDER BY
