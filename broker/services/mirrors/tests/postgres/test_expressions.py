@@ -98,6 +98,30 @@ def test_each_extreme_value_meets_each_value_of_a_related_type(mirror: Mirror) -
     assert sum(verdict.outcome == Outcome.EQUAL for verdict in verdicts) > len(expressions) / 2
 
 
+def test_reading_an_inner_array_warns(mirror: Mirror) -> None:
+    """PostgreSQL has arrays with several dimensions, but no arrays of arrays."""
+    create_tables(mirror.database)
+    mirror.database.run("CREATE TABLE grids (id int PRIMARY KEY, line int[], ids uuid[], grid int[][], spots point[])")
+    mirror.database.run("INSERT INTO grids VALUES (1, '{1,2}', ARRAY[gen_random_uuid()], '{{1,2},{3,4}}', ARRAY[point(1, 2)])")
+    mirror.set()
+    mirror.wait_for("following")
+    judge = Judge(mirror)
+    for sql, has_warning in [
+        ("SELECT (array_agg(line))[1] AS v FROM grids", True),
+        ("SELECT (array_agg(ids))[1] AS v FROM grids", True),
+        ("SELECT grid[1] AS v FROM grids", True),
+        ("SELECT v FROM grids CROSS JOIN unnest(grid) AS u(v)", True),
+        ("SELECT array_agg(line) AS v FROM grids", False),
+        ("SELECT cardinality(grid) AS v FROM grids", False),
+        ("SELECT line[1] AS v FROM grids", False),
+        ("SELECT spots[1] AS v FROM grids", False),
+        ("SELECT v FROM grids CROSS JOIN unnest(line) AS u(v)", False),
+    ]:
+        actual, warnings = judge.run_in_levada(sql)
+        assert bool(find_difference(judge.run_in_postgres(sql), actual, is_ordered=False)) == has_warning, sql
+        assert ["inner arrays" in warning for warning in warnings] == [True] * has_warning, (sql, warnings)
+
+
 def test_the_grammar_has_each_type_and_all_that_both_systems_share(mirror: Mirror) -> None:
     create_tables(mirror.database)
     judge = Judge(mirror)

@@ -79,6 +79,8 @@ pub(super) const TYPES: Roles = with_arrays(PRINTED - 1);
 pub(super) const ZONED: Roles = MOMENT | SERIALIZED;
 
 const ELEMENT_SHIFT: u32 = 64;
+/// The roles of an array inside another array. Its own bit tells it from the types that are mirrored as strings.
+const INNER_ARRAY: Roles = OTHER | 1 << 37;
 /// A value with one of the roles on the left also has those on the right. A row can extend an earlier one.
 const IMPLIED: [(Roles, Roles); 16] = [
     (TEXT, ZONE),
@@ -203,7 +205,7 @@ impl PostgresType {
 
     /// An array of arrays has no known operations on its elements.
     pub(super) fn into_array(self) -> Self {
-        let roles = if self.is_array() { OTHER } else { self.roles };
+        let roles = if self.is_array() { INNER_ARRAY } else { self.roles };
         Self { roles: roles << ELEMENT_SHIFT, ..self }
     }
 
@@ -214,6 +216,10 @@ impl PostgresType {
 
     pub(super) fn is_array(&self) -> bool {
         self.roles & !ARRAYS == 0
+    }
+
+    pub(super) fn is_array_of_arrays(&self) -> bool {
+        self.roles == INNER_ARRAY << ELEMENT_SHIFT
     }
 
     /// Whether it has one of these roles, and is not only NULL.
