@@ -110,8 +110,12 @@ def test_reading_an_inner_array_warns(mirror: Mirror) -> None:
         ("SELECT (array_agg(line))[1] AS v FROM grids", True),
         ("SELECT (array_agg(ids))[1] AS v FROM grids", True),
         ("SELECT grid[1] AS v FROM grids", True),
+        ("SELECT (grid::bigint[][])[1] AS v FROM grids", True),
+        ("SELECT (coalesce(grid, '{}'))[1] AS v FROM grids", True),
+        ("SELECT (coalesce(grid, NULL::int[][]))[1] AS v FROM grids", True),
         ("SELECT v FROM grids CROSS JOIN unnest(grid) AS u(v)", True),
         ("SELECT array_agg(line) AS v FROM grids", False),
+        ("SELECT coalesce(array_agg(line), '{}') AS v FROM grids", False),
         ("SELECT cardinality(grid) AS v FROM grids", False),
         ("SELECT line[1] AS v FROM grids", False),
         ("SELECT spots[1] AS v FROM grids", False),
@@ -119,7 +123,7 @@ def test_reading_an_inner_array_warns(mirror: Mirror) -> None:
     ]:
         actual, warnings = judge.run_in_levada(sql)
         assert bool(find_difference(judge.run_in_postgres(sql), actual, is_ordered=False)) == has_warning, sql
-        assert ["inner arrays" in warning for warning in warnings] == [True] * has_warning, (sql, warnings)
+        assert ["not known to give" in warning for warning in warnings] == [True] * has_warning, (sql, warnings)
 
 
 def test_the_grammar_has_each_type_and_all_that_both_systems_share(mirror: Mirror) -> None:

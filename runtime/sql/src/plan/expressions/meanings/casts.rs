@@ -64,7 +64,15 @@ impl Check<'_> {
             Type::Bytes if written == Some(WrittenType::Bytea) => "::BYTEA",
             Type::Bytes => "::BYTES",
             Type::Json => "::JSON",
-            Type::Null | Type::Array(_) | Type::Map(_) | Type::Struct(_) => return None,
+            // An array of arrays.
+            Type::Array(_) if is_literal(value) || matches!(value.kind, ExprKind::Null) => {
+                return Some(PostgresType::of_sql(to, None));
+            }
+            Type::Array(_) => {
+                self.warn_of_result(expr, None);
+                return None;
+            }
+            Type::Null | Type::Map(_) | Type::Struct(_) => return None,
         };
         let mut known = PostgresType::of_sql(to, is_local.then_some(&Meaning::LocalTime));
         // A string with the roles of a time is a choice among literals.
