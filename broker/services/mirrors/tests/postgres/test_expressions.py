@@ -106,24 +106,28 @@ def test_reading_an_inner_array_warns(mirror: Mirror) -> None:
     mirror.set()
     mirror.wait_for("following")
     judge = Judge(mirror)
-    for sql, has_warning in [
-        ("SELECT (array_agg(line))[1] AS v FROM grids", True),
-        ("SELECT (array_agg(ids))[1] AS v FROM grids", True),
-        ("SELECT grid[1] AS v FROM grids", True),
-        ("SELECT (grid::bigint[][])[1] AS v FROM grids", True),
-        ("SELECT (coalesce(grid, '{}'))[1] AS v FROM grids", True),
-        ("SELECT (coalesce(grid, NULL::int[][]))[1] AS v FROM grids", True),
-        ("SELECT v FROM grids CROSS JOIN unnest(grid) AS u(v)", True),
-        ("SELECT array_agg(line) AS v FROM grids", False),
-        ("SELECT coalesce(array_agg(line), '{}') AS v FROM grids", False),
-        ("SELECT cardinality(grid) AS v FROM grids", False),
-        ("SELECT line[1] AS v FROM grids", False),
-        ("SELECT spots[1] AS v FROM grids", False),
-        ("SELECT v FROM grids CROSS JOIN unnest(line) AS u(v)", False),
+    inner_arrays = "it gives whole inner arrays"
+    for sql, expected_warning in [
+        ("SELECT (array_agg(line))[1] AS v FROM grids", inner_arrays),
+        ("SELECT (array_agg(ids))[1] AS v FROM grids", inner_arrays),
+        ("SELECT grid[1] AS v FROM grids", inner_arrays),
+        ("SELECT (grid::bigint[][])[1] AS v FROM grids", "is not known to give PostgreSQL's result"),
+        ("SELECT (coalesce(grid, '{}'))[1] AS v FROM grids", inner_arrays),
+        ("SELECT (coalesce(grid, NULL::int[][]))[1] AS v FROM grids", inner_arrays),
+        ("SELECT v FROM grids CROSS JOIN unnest(grid) AS u(v)", inner_arrays),
+        ("SELECT array_agg(line) AS v FROM grids", None),
+        ("SELECT coalesce(array_agg(line), '{}') AS v FROM grids", None),
+        ("SELECT cardinality(grid) AS v FROM grids", None),
+        ("SELECT line[1] AS v FROM grids", None),
+        ("SELECT spots[1] AS v FROM grids", None),
+        ("SELECT v FROM grids CROSS JOIN unnest(line) AS u(v)", None),
     ]:
         actual, warnings = judge.run_in_levada(sql)
-        assert bool(find_difference(judge.run_in_postgres(sql), actual, is_ordered=False)) == has_warning, sql
-        assert ["not known to give" in warning for warning in warnings] == [True] * has_warning, (sql, warnings)
+        difference = find_difference(judge.run_in_postgres(sql), actual, is_ordered=False)
+        if expected_warning:
+            assert difference and len(warnings) == 1 and expected_warning in warnings[0], (sql, warnings)
+        else:
+            assert not difference and not warnings, (sql, difference, warnings)
 
 
 def test_the_grammar_has_each_type_and_all_that_both_systems_share(mirror: Mirror) -> None:
