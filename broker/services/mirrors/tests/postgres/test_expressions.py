@@ -99,10 +99,13 @@ def test_each_extreme_value_meets_each_value_of_a_related_type(mirror: Mirror) -
 
 
 def test_reading_an_inner_array_warns(mirror: Mirror) -> None:
-    """PostgreSQL has arrays with several dimensions, but no arrays of arrays."""
+    """Both an array with several dimensions and an array of a domain over arrays are mirrored as arrays of arrays."""
     create_tables(mirror.database)
-    mirror.database.run("CREATE TABLE grids (id int PRIMARY KEY, line int[], ids uuid[], grid int[][], spots point[])")
-    mirror.database.run("INSERT INTO grids VALUES (1, '{1,2}', ARRAY[gen_random_uuid()], '{{1,2},{3,4}}', ARRAY[point(1, 2)])")
+    mirror.database.run("""CREATE DOMAIN vector AS int[];
+        CREATE TABLE grids (id int PRIMARY KEY, line int[], ids uuid[], grid int[][], spots point[], spot_grid point[][],
+            vectors vector[]);
+        INSERT INTO grids VALUES (1, '{1,2}', ARRAY[gen_random_uuid()], '{{1,2},{3,4}}', ARRAY[point(1, 2)],
+            ARRAY[ARRAY[point(3, 4)]], ARRAY['{1,2}'::vector, '{3,4}'::vector])""")
     mirror.set()
     mirror.wait_for("following")
     judge = Judge(mirror)
@@ -111,13 +114,18 @@ def test_reading_an_inner_array_warns(mirror: Mirror) -> None:
         ("SELECT (array_agg(line))[1] AS v FROM grids", inner_arrays),
         ("SELECT (array_agg(ids))[1] AS v FROM grids", inner_arrays),
         ("SELECT grid[1] AS v FROM grids", inner_arrays),
+        ("SELECT grid[id] AS v FROM grids", "grid[id] is not known"),
+        ("SELECT (spot_grid || spots)[1] AS v FROM grids", "spot_grid has the type point"),
+        ("SELECT cardinality(vectors) AS v FROM grids", "it counts the elements of inner arrays"),
         ("SELECT (grid::bigint[][])[1] AS v FROM grids", "is not known to give PostgreSQL's result"),
         ("SELECT (coalesce(grid, '{}'))[1] AS v FROM grids", inner_arrays),
         ("SELECT (coalesce(grid, NULL::int[][]))[1] AS v FROM grids", inner_arrays),
         ("SELECT v FROM grids CROSS JOIN unnest(grid) AS u(v)", inner_arrays),
         ("SELECT array_agg(line) AS v FROM grids", None),
         ("SELECT coalesce(array_agg(line), '{}') AS v FROM grids", None),
-        ("SELECT cardinality(grid) AS v FROM grids", None),
+        ("SELECT grid || grid AS v FROM grids", None),
+        ("SELECT array_length(vectors, 1) AS v FROM grids", None),
+        ("SELECT cardinality(line) AS v FROM grids", None),
         ("SELECT line[1] AS v FROM grids", None),
         ("SELECT spots[1] AS v FROM grids", None),
         ("SELECT v FROM grids CROSS JOIN unnest(line) AS u(v)", None),

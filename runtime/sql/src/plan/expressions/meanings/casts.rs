@@ -64,7 +64,7 @@ impl Check<'_> {
             Type::Bytes if written == Some(WrittenType::Bytea) => "::BYTEA",
             Type::Bytes => "::BYTES",
             Type::Json => "::JSON",
-            // The target is an array of arrays. Only a literal or NULL is known to convert as in PostgreSQL.
+            // The target is an array of arrays. NULL and a literal keep that type, so that a subscript warns.
             Type::Array(_) if is_literal(value) || matches!(value.kind, ExprKind::Null) => {
                 return Some(PostgresType::of_sql(to, None));
             }

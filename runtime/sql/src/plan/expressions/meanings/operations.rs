@@ -456,6 +456,12 @@ impl<'a> Check<'a> {
             return None;
         };
         let types: Vec<_> = types.iter().cloned().collect::<Option<_>>()?;
+        if let Some(cause) = rule.difference_for_inner_arrays()
+            && types.first()?.is_array_of_arrays()
+        {
+            self.warn_of_result(expr, Some(cause));
+            return None;
+        }
         if rule.applies == Applies::AsNewForm {
             self.names.planner.need(Feature::SqlPostgresForms);
         }
@@ -476,10 +482,6 @@ impl<'a> Check<'a> {
             Gives::Last => types.last()?.clone(),
             Gives::Array => PostgresType { roles: common.roles, ..types.first()?.clone() }.into_array(),
             Gives::Widened => types.first()?.clone().into_element().merged(types.last()?).into_array(),
-            Gives::Element if types.first()?.is_array_of_arrays() => {
-                self.warn_of_result(expr, Some("it gives whole inner arrays, which PostgreSQL never does"));
-                return None;
-            }
             Gives::Element => types.first()?.clone().into_element(),
         })
     }

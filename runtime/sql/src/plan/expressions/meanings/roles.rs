@@ -71,16 +71,16 @@ pub(super) const EXACT: Roles = 1 << 34;
 pub(super) const POSITION: Roles = 1 << 35;
 /// JSON or a row whose numbers have the same text as in PostgreSQL, so that `->>` can read them.
 pub(super) const SAME_DIGITS: Roles = 1 << 36;
+/// An array inside another array: a further dimension, or a domain over an array. A declaration does not say which.
+const INNER_ARRAY: Roles = 1 << 37;
 
 pub(super) const ANY: Roles = Roles::MAX;
 pub(super) const ARRAYS: Roles = ANY << ELEMENT_SHIFT;
 /// The roles that are types. The others are properties.
-pub(super) const TYPES: Roles = with_arrays(PRINTED - 1);
+pub(super) const TYPES: Roles = with_arrays((PRINTED - 1) | INNER_ARRAY);
 pub(super) const ZONED: Roles = MOMENT | SERIALIZED;
 
 const ELEMENT_SHIFT: u32 = 64;
-/// The roles of an array inside another array. Its own bit tells it from the types that are mirrored as strings.
-const INNER_ARRAY: Roles = OTHER | 1 << 37;
 /// A value with one of the roles on the left also has those on the right. A row can extend an earlier one.
 const IMPLIED: [(Roles, Roles); 16] = [
     (TEXT, ZONE),

@@ -291,6 +291,17 @@ impl Rule {
     pub(super) fn takes_pattern(&self) -> bool {
         self.takes.get(1).is_some_and(|roles| [PATTERN, GREEDY].contains(roles))
     }
+
+    /// Returns why the rule does not hold if its first operand is an array of arrays, or `None` if it still holds.
+    pub(super) fn difference_for_inner_arrays(&self) -> Option<&'static str> {
+        if matches!(self.gives, Gives::Element) {
+            Some("it gives whole inner arrays, which PostgreSQL does only if their type is a domain")
+        } else if has_name(self.names, "CARDINALITY") {
+            Some("it counts the elements of inner arrays, which PostgreSQL does unless their type is a domain")
+        } else {
+            None
+        }
+    }
 }
 
 pub(super) fn find(name: &str, operands: &[Roles], runs_once: bool) -> Option<&'static Rule> {
