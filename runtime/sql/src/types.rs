@@ -8,6 +8,8 @@ use crate::limits::SQL_COLUMNS_MAX;
 pub(crate) const DECIMAL_DIGITS_MAX: u8 = 28;
 /// The digits after the point of [`Type::ANY_DIGITS`].
 pub(crate) const ANY_DIGITS_SCALE: u8 = 10;
+/// The digits after the point of [`Type::WIDE`].
+pub(crate) const WIDE_SCALE: u8 = 13;
 
 /// The type of a column or an expression. A value of any type can be NULL.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +53,8 @@ pub enum Type {
 impl Type {
     /// A mirror's type for a `numeric` whose digits are unlimited, or too many. Its records have all their digits.
     pub(crate) const ANY_DIGITS: Self = Self::Decimal { precision: DECIMAL_DIGITS_MAX, scale: ANY_DIGITS_SCALE };
+    /// A decimal type with as many digits before the point as a cast to `NUMERIC`, and as many as possible after it.
+    pub(crate) const WIDE: Self = Self::Decimal { precision: DECIMAL_DIGITS_MAX, scale: WIDE_SCALE };
 
     /// Returns the `DECIMAL` with these digits before and after the point. Beyond the limit, it has fewer before the
     /// point: an overflow is counted, and a lost digit would not be.

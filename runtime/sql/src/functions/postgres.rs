@@ -4,20 +4,22 @@ use std::fmt::Write;
 use std::mem;
 
 use levada_model::{Feature, json};
+use rust_decimal::Decimal;
 
 use super::arrays::{sorted_indexes, spend_comparisons, spend_sort};
 use super::numbers::of_one;
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
 use crate::call::{Call, Function};
+use crate::cast::expected;
 use crate::coercion::Operand;
 use crate::comparison::{Side, compare};
 use crate::error::SqlError;
 use crate::expression::{Bound, Node, Test};
 use crate::faults::Faults;
 use crate::syntax::{ExprKind, Operator};
-use crate::types::Type;
-use crate::value::{Failure, Members, Value, open_json};
+use crate::types::{Type, WIDE_SCALE};
+use crate::value::{Failure, Members, Value, decimal_to_double, open_json, parse_number};
 
 pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
@@ -85,6 +87,17 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         since: Feature::SqlPostgresForms,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_one(call, |number| f64::from(number as f32))),
+    },
+    FunctionInfo {
+        name: "TO_NUMERIC",
+        signatures: &["TO_NUMERIC(T) -> DECIMAL(28,13)"],
+        summary: "Casts the value. If that loses digits, the last one is never 0 or 5, so rounding the result further equals rounding the value. Implements a `::numeric` of mirrored data that is rounded or compared.",
+        example: "TO_NUMERIC('2.9999999999999996')",
+        result: "2.9999999999999",
+        arguments: 1..=1,
+        since: Feature::SqlPostgresForms,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
+        code: Code::Scalar(to_numeric),
     },
     FunctionInfo {
         name: "JSON_CONTAINER",
@@ -335,6 +348,28 @@ fn flat<'a>(values: &[Value<'a>]) -> Vec<Value<'a>> {
 fn to_uuid(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
     Ok(Function::new(Type::String, |args| Ok(Value::String(uuid_text(&args.text(0)?)?.into()))))
+}
+
+/// Rounds with a sticky digit: an inexact result moves off each number at which a later rounding changes its direction.
+fn to_numeric(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    call.operands[0].check_cast(&Type::WIDE)?;
+    Ok(Function::new(Type::WIDE, |args| {
+        let value = args.some(0)?;
+        let rounded = match value.borrowed().cast(&Type::WIDE)? {
+            Value::Decimal(rounded) if rounded.mantissa() % 5 == 0 => rounded,
+            other => return Ok(other.into_owned()),
+        };
+        let original = match value {
+            Value::String(text) => parse_number(text.trim()).ok_or(expected(&Type::WIDE))?,
+            other => other.number()?,
+        };
+        let direction = match original {
+            // A text with more than 28 digits is read as a double, which can have fewer digits than the result.
+            Value::Double(_) => original.compare(&Value::Double(decimal_to_double(rounded))),
+            _ => original.compare(&Value::Decimal(rounded)),
+        };
+        Ok(Value::Decimal(rounded + Decimal::new(direction as i64, WIDE_SCALE.into())))
+    }))
 }
 
 fn container(call: &mut Call<'_>) -> Result<Function, SqlError> {

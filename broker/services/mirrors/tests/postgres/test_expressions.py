@@ -138,6 +138,28 @@ def test_reading_an_inner_array_warns(mirror: Mirror) -> None:
             assert not difference and not warnings, (sql, difference, warnings)
 
 
+def test_a_cast_to_numeric_with_many_digits_is_rounded_and_compared_as_in_postgres(mirror: Mirror) -> None:
+    numbers = ["0", "0.3", "19.99", "123456789012345.67", "0.3333333333333333", "0.300000000000001", "0.30000000000000004"]
+    numbers += ["0.29999999999999993", "1.0049999999999999", "2.9999999999999996", "1.00000000000000000001", "1e-30"]
+    numbers += ["0.00000000000049", "123456789.123456789000000000000000"]
+    numbers += [f"-{number}" for number in numbers]
+    create_tables(mirror.database)
+    mirror.database.run("CREATE TABLE numbers (id int PRIMARY KEY, doc jsonb, note text, ratio float8)")
+    for row, number in enumerate(numbers):
+        mirror.database.run(f"""INSERT INTO numbers VALUES ({row}, '{{"n": {number}}}', '{number}', {number})""")
+    mirror.set()
+    mirror.wait_for("following")
+    judge = Judge(mirror)
+    operands = ["doc ->> 'n'", "doc -> 'n'", "note", "ratio"]
+    forms = ["ceil({})", "floor({})", "trunc({}, 2)", "round({}, 2)", "{} > 0", "{} <= 0.3", "{} = 0.3"]
+    forms += ["{}::numeric(27, 12)", "{}::numeric(28, 13) = 0.3", "{} = 123456789.123456789", "round(sqrt(abs({})), 3)"]
+    for operand, form in itertools.product(operands, forms):
+        sql = f"SELECT id, {form.format(f'({operand})::numeric')} AS v FROM numbers"
+        actual, warnings = judge.run_in_levada(sql)
+        difference = find_difference(judge.run_in_postgres(sql), actual, is_ordered=False)
+        assert not difference and not warnings, (sql, difference, warnings)
+
+
 def test_the_grammar_has_each_type_and_all_that_both_systems_share(mirror: Mirror) -> None:
     create_tables(mirror.database)
     judge = Judge(mirror)

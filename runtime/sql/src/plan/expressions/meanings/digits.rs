@@ -6,13 +6,11 @@ use rust_decimal::Decimal;
 use super::operations::{Check, Known, Value, values_at};
 use super::roles::{BIGINT, DOUBLE, EXACT, INEXACT, INT, NUMERIC, PRINTED, PostgresType, Roles};
 use super::rules;
+use crate::intervals::is_comparison;
 use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, WrittenType};
-use crate::types::{ANY_DIGITS_SCALE, Type};
+use crate::types::{ANY_DIGITS_SCALE, Type, WIDE_SCALE};
 
-const WIDE_SCALE: u8 = 13;
-/// A decimal type with as many digits before the point as a cast to `NUMERIC`.
-const WIDE: Type = Type::Decimal { precision: 28, scale: WIDE_SCALE };
 /// The digits that a computed `DOUBLE` has in common with PostgreSQL's number.
 const SURE_DIGITS: i32 = 14;
 /// The number of digits after the point in each quotient.
@@ -41,6 +39,32 @@ const SENSITIVE: &str = "WARN_IF(x, ABS(y - x) > ABS(x) * 3e-12, 'sensitive to t
 const SLIGHTLY_SMALLER: &str = "x * 9.999999999999e-1";
 
 impl Check<'_> {
+    /// Finds the types of an expression's operands. If it compares a widened cast to `NUMERIC`, or rounds one to fewer
+    /// digits, the cast must not round 2.9999999999999996 to 3 first. Persistent queries and tickets lack this
+    /// correction, because they can run on an older node, which lacks `TO_NUMERIC`.
+    pub(super) fn visit_operands(&self, expr: &mut Expr, rounded_type: Option<&Type>, is_rounded: bool) -> Vec<Known> {
+        let drops_digits = rounded_type.and_then(Type::digits).is_some_and(|(_, scale)| scale < WIDE_SCALE);
+        let is_correctable = (drops_digits || is_comparison(expr)) && self.names.planner.can_advise();
+        let mut types = Vec::new();
+        for operand in expr.children_mut() {
+            let needs_correction = is_correctable && self.casts_exact_value_to_numeric(operand);
+            types.push(self.visit(operand, is_rounded));
+            if needs_correction && let ExprKind::Cast { value, to: Type::WIDE } = &mut operand.kind {
+                **value = Expr::call("TO_NUMERIC", vec![(**value).clone()], value.span);
+            }
+        }
+        types
+    }
+
+    /// A mean does not count, because its last digits are rounding errors that the cast should drop. Nor does a
+    /// constant, which must stay one for indexes and routing.
+    fn casts_exact_value_to_numeric(&self, expr: &mut Expr) -> bool {
+        let ExprKind::Cast { value, .. } = &mut expr.kind else { return false };
+        expr.provenance == Provenance::Cast(WrittenType::AnyDigits)
+            && !trees::is_constant(value)
+            && self.visit(value, true).is_some_and(|known| !known.is(DOUBLE) || known.is(EXACT))
+    }
+
     /// Checks the result of an arithmetic operator, whose operands have these types.
     pub(super) fn check_arithmetic(
         &self,
@@ -195,7 +219,7 @@ impl Check<'_> {
         let can_widen = is_rounded && self.may_correct();
         let remedy = match &mut expr.kind {
             ExprKind::Cast { to, .. } if can_widen => {
-                *to = WIDE;
+                *to = Type::WIDE;
                 return true;
             }
             ExprKind::Cast { .. } if self.runs_once() => {
@@ -203,11 +227,11 @@ impl Check<'_> {
                 return true;
             }
             ExprKind::Binary { left, .. } if can_widen => {
-                **left = trees::cast((**left).clone(), &WIDE);
+                **left = trees::cast((**left).clone(), &Type::WIDE);
                 return true;
             }
-            ExprKind::Binary { left, .. } => format!("CAST({} AS {WIDE}) on its left", self.names.shown(left)),
-            _ => format!("{WIDE} as its type"),
+            ExprKind::Binary { left, .. } => format!("CAST({} AS {}) on its left", self.names.shown(left), Type::WIDE),
+            _ => format!("{} as its type", Type::WIDE),
         };
         self.warn(format!("{shown} loses digits after the point that PostgreSQL keeps: write {remedy}"));
         false
@@ -266,7 +290,7 @@ impl Check<'_> {
         }
         // With a cast, the query has chosen the digits of its quotient.
         let is_chosen = matches!(&left.kind, ExprKind::Cast { to, .. }
-            if *to == WIDE || (matches!(to, Type::Decimal { .. }) && !trees::is_constant(left)));
+            if *to == Type::WIDE || (matches!(to, Type::Decimal { .. }) && !trees::is_constant(left)));
         if scale >= WIDE_SCALE && (is_rounded || is_chosen) {
             return Some(false);
         }
@@ -276,7 +300,7 @@ impl Check<'_> {
     /// Whether it is a `DECIMAL` quotient whose digits the query has not asked for with the cast that a warning names.
     fn has_implied_digits(&self, expr: &Expr) -> bool {
         matches!(&expr.kind, ExprKind::Binary { operator: Operator::Divide, left, .. }
-            if !matches!(&left.kind, ExprKind::Cast { to, .. } if *to == WIDE))
+            if !matches!(&left.kind, ExprKind::Cast { to, .. } if *to == Type::WIDE))
             && self.scale(expr).is_some()
     }
 

@@ -128,7 +128,7 @@ impl<'a> Check<'a> {
         }
         let rounded_type = self.rounded_type(expr);
         let is_rounded = is_rounded || rounded_type.is_some() || is_comparison(expr);
-        let types: Vec<_> = expr.children_mut().into_iter().map(|child| self.visit(child, is_rounded)).collect();
+        let types = self.visit_operands(expr, rounded_type.as_ref(), is_rounded);
         if expr.provenance == Provenance::OtherPrecedence {
             self.check_precedence(expr, &values(expr, &types));
         }
