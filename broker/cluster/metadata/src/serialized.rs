@@ -70,7 +70,20 @@ impl Command {
         read::<CommandForm<Self>>(bytes).map(|form| form.command)
     }
 
+    /// Whether the previous release cannot read the command, so that it may be proposed only after the upgrade.
+    pub fn needs_upgrade(&self) -> bool {
+        match self {
+            Self::All(commands) => commands.iter().any(Self::needs_upgrade),
+            Self::Audited { command, .. } | Self::Spread(command) => command.needs_upgrade(),
+            Self::ResetPositions { with, .. } => with.as_deref().is_some_and(Self::needs_upgrade),
+            _ => false,
+        }
+    }
+
     fn format(&self) -> u32 {
+        if self.needs_upgrade() {
+            return FORMAT;
+        }
         self.features().into_iter().map(format_of).fold(FIRST_FORMAT, u32::max)
     }
 }

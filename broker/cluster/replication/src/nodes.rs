@@ -136,6 +136,23 @@ impl Nodes {
             .unwrap_or_default()
     }
 
+    /// Whether the cluster may use the features of this release. Until then, a node stores and sends only what the
+    /// previous release reads.
+    pub fn is_upgraded(&self) -> bool {
+        self.feature_level().is_upgraded()
+    }
+
+    /// Checks that the cluster may use a feature of this release. `feature` ends the sentence "The node does not know …".
+    ///
+    /// # Errors
+    /// When a member runs the previous release, or holds the upgrade. The error names the first such member.
+    pub fn require_upgrade(&self, feature: &'static str) -> Result<(), OlderNode> {
+        match self.members().find(|(_, node)| !node.details.feature_level.is_upgraded()) {
+            Some((node, _)) => Err(OlderNode { node, feature: Some(feature) }),
+            None => Ok(()),
+        }
+    }
+
     /// Whether the cluster may use a feature. Before its first node has joined, it has none.
     pub fn has(&self, feature: Feature) -> bool {
         self.feature_level().has(feature)
@@ -147,7 +164,7 @@ impl Nodes {
     /// When a member does not know the feature. The error names the first such member.
     pub fn require(&self, feature: Feature) -> Result<(), OlderNode> {
         match self.members().find(|(_, node)| !node.details.feature_level.has(feature)) {
-            Some((node, _)) => Err(OlderNode { node, feature: Some(feature) }),
+            Some((node, _)) => Err(OlderNode { node, feature: Some(feature.wording()) }),
             None => Ok(()),
         }
     }

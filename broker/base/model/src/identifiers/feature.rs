@@ -11,7 +11,7 @@ use thiserror::Error;
 use crate::NodeId;
 
 /// The level of this version. All features until the next release share it.
-pub const FEATURE_LEVEL: u32 = 18;
+pub const FEATURE_LEVEL: u32 = 19;
 
 macro_rules! features {
     ($($name:ident = $level:literal, $wording:literal;)*) => {
@@ -31,7 +31,7 @@ macro_rules! features {
             }
 
             /// The end of the sentence "The node does not know …".
-            const fn wording(self) -> &'static str {
+            pub const fn wording(self) -> &'static str {
                 match self {
                     $(Self::$name => $wording,)*
                 }
@@ -197,7 +197,7 @@ pub struct Needs(Option<Feature>);
 #[error(
     "node {node} runs an older version, which does not know {}; upgrade all nodes first (with --hold-upgrade, a node counts \
      as older until `levada cluster finalize`)",
-    .feature.map_or("this feature", Feature::wording)
+    .feature.unwrap_or("this feature")
 )]
 #[serde(transparent)]
 pub struct OlderNode {
@@ -205,7 +205,7 @@ pub struct OlderNode {
     pub node: NodeId,
     /// The feature; `None` in an error from another node. Nodes do not send it, because the receiver may not know it.
     #[serde(skip)]
-    pub feature: Option<Feature>,
+    pub feature: Option<&'static str>,
 }
 
 impl FeatureLevel {
@@ -217,6 +217,11 @@ impl FeatureLevel {
     /// Whether a node of this level knows the feature.
     pub const fn has(self, feature: Feature) -> bool {
         self.0 >= feature.level()
+    }
+
+    /// Whether a node of this level knows all features of this release.
+    pub const fn is_upgraded(self) -> bool {
+        self.0 >= FEATURE_LEVEL
     }
 
     /// Returns the level as a number, to show it to operators and to compare two nodes.
@@ -259,7 +264,7 @@ mod tests {
 
     #[test]
     fn the_error_names_its_feature_and_is_sent_as_only_its_node() {
-        let error = OlderNode { node: NodeId(2), feature: Some(Feature::Views) };
+        let error = OlderNode { node: NodeId(2), feature: Some("views") };
         let text = "node 2 runs an older version, which does not know views; upgrade all nodes first (with --hold-upgrade, \
                     a node counts as older until `levada cluster finalize`)";
         assert_eq!(error.to_string(), text);

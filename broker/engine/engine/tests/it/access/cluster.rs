@@ -82,7 +82,7 @@ fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
         let first = async || cluster.node(2).create_token(&operator(), new_token("a", None)).await.map(drop);
         assert_eq!(
             first().await,
-            Err(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::Logins) }))
+            Err(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::Logins.wording()) }))
         );
 
         // Meanwhile the clients of the open node reach all coordinators, and nothing new is stored.

@@ -25,7 +25,7 @@ fn a_ticket_with_a_subject_waits_for_the_older_node_and_one_with_only_topics_doe
         let refused = cluster.node(2).create_ticket(&operator(), scope_of("ana"), 60_000).await;
         assert_eq!(
             refused.err(),
-            Some(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::PageTickets) }))
+            Some(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::PageTickets.wording()) }))
         );
         cluster.node(2).create_ticket(&operator(), ticket_scope(&["t"]), 60_000).await.expect("a ticket");
     });

@@ -227,7 +227,8 @@ fn the_registry_changes_only_after_the_last_node_is_upgraded() {
         upgrade(&cluster, 1).await;
         upgrade(&cluster, 2).await;
         let node = cluster.node(1);
-        let older = Some(RegistryError::OlderNode(OlderNode { node: NodeId(3), feature: Some(Feature::Schemas) }));
+        let older =
+            Some(RegistryError::OlderNode(OlderNode { node: NodeId(3), feature: Some(Feature::Schemas.wording()) }));
         assert_eq!(register(&node, "s", documented(1)).await.err(), older);
         let change = SettingsChange::Config(RegistrySettings {
             compatibility: Some(Compatibility::Full),
