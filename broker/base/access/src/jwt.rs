@@ -9,6 +9,7 @@ use std::str::FromStr;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use levada_model::Timestamp;
+use levada_model::json::read_tree;
 use levada_model::limits::{JSON_INTEGER_MAX, JWT_CLOCK_LEEWAY_MS, PRINCIPAL_GROUPS_MAX, PRINCIPAL_NAME_CHARS_MAX};
 use serde_json::Value;
 
@@ -112,8 +113,7 @@ impl JwtIssuer {
     /// When it is malformed, or has no key for the allowed algorithms. The message contains no part of a key.
     pub fn new(jwks: &[u8], rules: JwtRules) -> Result<Self, String> {
         let form = r#"expected a JWKS document, such as {"keys": [{"kty": "RSA", "n": "…", "e": "AQAB"}]}"#;
-        let document: Value =
-            serde_json::from_slice(jwks).map_err(|error| format!("it is not JSON ({error}); {form}"))?;
+        let document = read_tree(jwks).map_err(|error| format!("it is not JSON ({error}); {form}"))?;
         let listed = document["keys"].as_array().ok_or(form)?;
         let mut keys = Vec::new();
         let mut unusable_keys = Vec::new();
@@ -335,7 +335,7 @@ fn time(seconds: &Value) -> Option<Timestamp> {
 }
 
 fn read_object(base64: &str) -> Option<Value> {
-    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(base64).ok()?).ok().filter(Value::is_object)
+    read_tree(BASE64_URL_SAFE_NO_PAD.decode(base64).ok()?).ok().filter(Value::is_object)
 }
 
 fn names(algorithms: &[JwtAlgorithm]) -> String {

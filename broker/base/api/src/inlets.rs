@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::json::trees;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -139,7 +140,7 @@ pub struct InletDecoder {
     /// The module, as `NAME` (follows the active version) or `NAME@2`.
     pub module: String,
     /// The module's config.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "trees", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub config: Option<Value>,
 }

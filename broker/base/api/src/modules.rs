@@ -5,6 +5,7 @@
 mod dry_run;
 mod statistics;
 
+use levada_model::json::trees;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -48,6 +49,7 @@ pub struct PutModule {
     pub worlds: Vec<WorldWord>,
     /// The JSON Schema of the module's config; null if any config is accepted.
     #[schema(required = true, value_type = Option<Object>)]
+    #[serde(deserialize_with = "trees")]
     pub config_schema: Option<Value>,
     /// Size of the file.
     pub size_bytes: u64,
@@ -165,6 +167,7 @@ pub struct ModuleVersion {
     pub worlds: Vec<WorldWord>,
     /// The JSON Schema of the module's config; null if any config is accepted.
     #[schema(required = true, value_type = Option<Object>)]
+    #[serde(deserialize_with = "trees")]
     pub config_schema: Option<Value>,
     /// Size of the file.
     pub size_bytes: u64,

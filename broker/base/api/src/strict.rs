@@ -7,6 +7,7 @@ use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 
 use levada_model::CollectTree;
+use levada_model::json::{Tree, Trees};
 use levada_model::limits::JSON_INTEGER_MAX;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, Visitor};
@@ -180,6 +181,13 @@ pub(crate) fn named_objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     Ok(unique_names(deserializer)?.into_iter().map(|(name, Object(item))| (name, item)).collect_tree())
 }
 
+/// A map of trees, without repeated names.
+pub(crate) fn named_trees<'de, T: Trees, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, T>, D::Error> {
+    unique_names(deserializer).map(Trees::from_read)
+}
+
 /// An integer that is read with [`whole`], for use as a type.
 pub(crate) struct Whole<T>(pub(crate) T);
 
@@ -245,7 +253,7 @@ pub(crate) fn whole_within<'de, D: Deserializer<'de>>(
 }
 
 /// Reads a string. For a value of another type, serde's own error would quote the value.
-pub(crate) fn secret_text(value: Value) -> Result<SecretText, &'static str> {
+pub(crate) fn secret_text(Tree(value): Tree) -> Result<SecretText, &'static str> {
     match value {
         Value::String(text) => Ok(SecretText(text)),
         _ => Err("expected a string"),
@@ -254,12 +262,12 @@ pub(crate) fn secret_text(value: Value) -> Result<SecretText, &'static str> {
 
 /// Reads a secret.
 pub(crate) fn secret<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SecretText, D::Error> {
-    secret_text(Value::deserialize(deserializer)?).map_err(D::Error::custom)
+    secret_text(Tree::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
 /// Reads an optional secret.
 pub(crate) fn secret_if_there<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SecretText>, D::Error> {
-    Option::<Value>::deserialize(deserializer)?.map(secret_text).transpose().map_err(D::Error::custom)
+    Option::<Tree>::deserialize(deserializer)?.map(secret_text).transpose().map_err(D::Error::custom)
 }
 
 /// Reads a map without repeated names.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::json::trees;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::WarningDetail;
 use crate::store::{IcebergTable, Tier};
-use crate::strict::{objects, unique_names, whole, whole_if_there};
+use crate::strict::{named_trees, objects, whole, whole_if_there};
 
 /// A topic to create.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -23,7 +24,7 @@ pub struct CreateTopic {
     #[schema(minimum = 1, maximum = 10000)]
     pub partitions: u32,
     /// Topic settings that override the defaults.
-    #[serde(default, deserialize_with = "unique_names")]
+    #[serde(default, deserialize_with = "named_trees")]
     #[schema(value_type = TopicSettings)]
     pub config: BTreeMap<String, Value>,
 }
@@ -44,7 +45,7 @@ pub struct AlterTopic {
     pub partitions: Option<u32>,
     /// Settings to change. A `null` value resets a setting, like `reset`. Generated clients may not allow `null` here,
     /// because some of them would send it for every omitted setting.
-    #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, deserialize_with = "named_trees", skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = TopicSettings)]
     pub config: BTreeMap<String, Option<Value>>,
     /// Names of settings to reset to their defaults.
@@ -149,10 +150,12 @@ pub struct Topic {
     /// All partitions in order, including retiring partitions, which accept no more records.
     pub partitions: Vec<Partition>,
     /// The settings that were set explicitly.
+    #[serde(deserialize_with = "trees")]
     #[schema(value_type = TopicSettings)]
     pub config: BTreeMap<String, Value>,
     /// The effective value of every setting, including defaults.
     #[schema(schema_with = crate::openapi::settings::all_settings)]
+    #[serde(deserialize_with = "trees")]
     pub effective_config: BTreeMap<String, Value>,
     /// How often the broker fell back from the topic's partitioner module to murmur2; absent if that has not happened
     /// since the broker started.
@@ -365,6 +368,7 @@ pub struct TopicSetting {
     /// A description of the allowed values.
     pub rule: String,
     /// The value that applies if the setting is not set.
+    #[serde(deserialize_with = "trees")]
     pub default_value: Value,
     /// The unit of the value: `ms` or `bytes`; null for other settings.
     #[schema(required = true)]

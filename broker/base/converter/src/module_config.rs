@@ -1,6 +1,7 @@
 //! Checks the config of a module against the module's JSON Schema. A small schema can request a check that never ends,
 //! so only the compiler's process calls this, under its limits.
 
+use levada_model::json::read_tree;
 use serde_json::Value;
 
 pub use crate::json_schema::ConfigSchema;
@@ -27,7 +28,7 @@ pub fn check_config(schema: &str, config: &str) -> Result<(), String> {
 /// # Errors
 /// When it is not JSON.
 pub fn parse(text: &str) -> Result<Value, String> {
-    serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))
+    read_tree(text).map_err(|error| format!("it is not JSON: {error}"))
 }
 
 fn compile(text: &str) -> Result<ConfigSchema, String> {

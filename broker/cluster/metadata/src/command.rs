@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_access::{AccessChange, AuditEntry, TrustChange};
+use levada_model::json::trees;
 use levada_model::{
     DirectoryId, FeatureLevel, GroupName, Incarnation, InletName, LeaderEpoch, MirrorName, ModuleName, NodeId, Offset,
     PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SchemaId, Timestamp, TopicId,
@@ -33,6 +34,7 @@ pub enum Command {
         /// The number of its partitions.
         partitions: u32,
         /// The settings that differ from the defaults; checked by the proposer.
+        #[serde(deserialize_with = "trees")]
         config: BTreeMap<String, Value>,
         /// Whether the default of `wire.format` is `confluent`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -49,6 +51,7 @@ pub enum Command {
         /// The new number of active partitions: missing ones are created, surplus ones retire.
         partitions: Option<u32>,
         /// Settings to set, or (none) to reset.
+        #[serde(deserialize_with = "trees")]
         config: BTreeMap<String, Option<Value>>,
         /// The replicas of each partition that becomes active; empty: chosen by load and rack.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]

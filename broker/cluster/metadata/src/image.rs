@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
+use levada_model::json::trees;
 use levada_model::{
     CleanupPolicy, ClusterId, ConfigError, Feature, GroupName, InletName, MirrorName, ModuleDigest, ModuleName,
     ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SharedMap,
@@ -97,6 +98,7 @@ pub struct TopicImage {
     /// Counts its changes from 1, without those of leaders and replicas.
     pub version: u64,
     /// The settings that differ from the defaults.
+    #[serde(deserialize_with = "trees")]
     pub config: BTreeMap<String, Value>,
     /// Whether the default of `wire.format` is `confluent`. It never changes, so a tool that resets all settings keeps
     /// the bytes.
@@ -145,6 +147,7 @@ pub struct ModuleVersionImage {
     /// The worlds that the version implements.
     pub worlds: Vec<ModuleWorld>,
     /// A JSON Schema of its config; none accepts every config.
+    #[serde(default, deserialize_with = "trees")]
     pub config_schema: Option<Value>,
     pub created_at: Timestamp,
     /// The records of the [topic of modules](ModuleImage::topic_name) that have its bytes, in order. Empty while only

@@ -1,9 +1,9 @@
 //! The operator of a processor, as the metadata store it. Not here: how its kinds are checked and run
 //! (`levada_processors`).
 
+use levada_model::json::read_tree;
 use levada_model::{ModuleRef, TopicName};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::ProcessorStep;
 
@@ -224,9 +224,7 @@ impl OperatorSpec {
         use OperatorKind::{Avg, Count, Join, Max, Min, Module, Over, Rank, Sql, Stateful, Sum, Table};
         match &self.kind {
             Count | Sum(_) | Min(_) | Max(_) | Avg(_) | Module { .. } | Sql { .. } => self.emit == EmitSpec::Final,
-            Join { text, .. } => {
-                serde_json::from_str::<Value>(text).is_ok_and(|join| join["left"]["row"]["kind"] != "table")
-            }
+            Join { text, .. } => read_tree(text).is_ok_and(|join| join["left"]["row"]["kind"] != "table"),
             Table(_) | Rank(_) => false,
             Over(_) | Stateful(_) => true,
         }

@@ -5,8 +5,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use levada_model::json::read_tree;
 use levada_model::{Feature, ModuleName, ModuleRef, ProcessorName};
-use serde_json::Value;
 
 use crate::{Command, Image, OperatorKind, ProcessorSpec, StateImage};
 
@@ -41,7 +41,7 @@ impl ProcessorSpec {
     /// The module of its aggregate, if that aggregate subtracts the old rows of a table.
     pub fn subtracting_module(&self) -> Option<&ModuleRef> {
         let OperatorKind::Sql { text, module: Some((module, _)) } = &self.operator.as_ref()?.kind else { return None };
-        let aggregate: Value = serde_json::from_str(text).ok()?;
+        let aggregate = read_tree(text).ok()?;
         (aggregate["subtract"] == true).then_some(module)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_model::json::trees;
 use levada_model::{BackupId, Incarnation, LeaderEpoch, NodeId, Offset, ProcessorName, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,6 +24,7 @@ pub struct RestoredTopicSpec {
     /// The backup, for the audit topic.
     pub backup: BackupId,
     /// The settings that differ from the defaults; checked by the proposer.
+    #[serde(deserialize_with = "trees")]
     pub config: BTreeMap<String, Value>,
     /// Whether the default of `wire.format` is `confluent`, as in the backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

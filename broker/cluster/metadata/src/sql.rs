@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
+use levada_model::json::read_tree;
 use levada_model::{ProcessorName, RecordPart, SharedMap, TopicConfig, TopicName};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::{Applied, Image, OperatorKind, ProcessorSpec, ProcessorStep};
 
@@ -131,18 +131,18 @@ impl ProcessorSpec {
         if input.is_none()
             && let Some(OperatorKind::Join { text, .. }) = self.operator.as_ref().map(|operator| &operator.kind)
         {
-            let join: Value = serde_json::from_str(text).unwrap_or_default();
+            let join = read_tree(text).unwrap_or_default();
             let sides = [&join["left"], &join["right"]];
             return sides.iter().any(|side| side["topic"] == topic.as_str() && side["row"]["kind"] == "table");
         }
         let row = input.map(|input| &input.row).or(self.sql.row.as_ref());
-        row.is_some_and(|row| serde_json::from_str::<Value>(row).is_ok_and(|row| row["kind"] == "table"))
+        row.is_some_and(|row| read_tree(row).is_ok_and(|row| row["kind"] == "table"))
     }
 
     /// Whether it chooses the partitions of its rows itself, so that the partitioner of its sink has no effect. An
     /// operator leaves a key that has a schema to the partitioner, because the partition follows from the encoded key.
     pub fn ignores_partitioner(&self, sink: &TopicConfig) -> bool {
-        let row = self.sql.sink_row.as_deref().and_then(|text| serde_json::from_str::<Value>(text).ok());
+        let row = self.sql.sink_row.as_deref().and_then(|text| read_tree(text).ok());
         let encodes_keys =
             sink.schema_required.has(RecordPart::Key) || row.is_some_and(|row| row["key_schema"].is_object());
         self.view().is_some() || (self.has_state() && self.stateful().is_none() && !encodes_keys)
@@ -153,7 +153,7 @@ impl ProcessorSpec {
         let Some(OperatorKind::Join { text, .. }) = self.operator.as_ref().map(|operator| &operator.kind) else {
             return Vec::new();
         };
-        let join: Value = serde_json::from_str(text).unwrap_or_default();
+        let join = read_tree(text).unwrap_or_default();
         let right = &join["right"];
         if join["left"]["row"]["kind"] == "table" || right["row"]["kind"] != "table" {
             return Vec::new();
@@ -181,7 +181,7 @@ impl Image {
     pub fn holds_table(&self, topic: &TopicName) -> bool {
         // The first test saves parsing most declarations.
         let texts = self.declarations.values().filter(|text| text.contains(topic.as_str()));
-        let mut declarations = texts.filter_map(|text| serde_json::from_str::<Value>(text).ok());
+        let mut declarations = texts.filter_map(|text| read_tree(text).ok());
         let mut readers = self.processors.values().filter(|processor| processor.spec.source(topic).is_some());
         self.topics.get(topic).is_some_and(|topic| topic.is_compacted())
             || declarations.any(|declared| declared["topic"] == topic.as_str() && declared["row"]["kind"] == "table")

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use levada_model::json::read_tree;
 use levada_model::{
     CleanupPolicy, CollectTree, GroupName, LeaderEpoch, Offset, PartitionIndex, ProcessorName, TopicId, TopicName,
     limits,
@@ -363,7 +364,7 @@ fn internal_name(processor: &ProcessorName, suffix: &str) -> TopicName {
 
 /// Whether two texts differ only in white space and in the order of fields.
 fn is_same_json(a: &str, b: &str) -> bool {
-    let [a, b] = [a, b].map(|text| serde_json::from_str::<serde_json::Value>(text).map_err(|_| text));
+    let [a, b] = [a, b].map(|text| read_tree(text).map_err(|_| text));
     a == b
 }
 

@@ -22,6 +22,7 @@ use levada_extension::{
 };
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal};
+use levada_model::json::read_tree;
 use levada_model::limits::{MODULE_TIME_LIMIT_MS, MODULES_MAX};
 use levada_model::{Feature, ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
 use levada_module_registry::{ModuleSource, config_error};
@@ -452,7 +453,7 @@ fn version_image(
     bytes: &[u8],
     now: Timestamp,
 ) -> Result<ModuleVersionImage, ModuleError> {
-    let schema = description.config_schema.as_deref().map(serde_json::from_str).transpose();
+    let schema = description.config_schema.as_deref().map(read_tree).transpose();
     let config_schema = schema.map_err(|error| {
         let detail = format!("its config schema is no JSON: {error}");
         ModuleError::Invalid(ModuleLoadError::Description { detail })

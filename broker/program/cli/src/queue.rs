@@ -10,6 +10,7 @@ use anyhow::bail;
 use clap::{ArgGroup, Args, Subcommand};
 use levada_api::{ErrorCode, GroupStart, PutQueue, Queue};
 use levada_client::Client;
+use levada_model::json::read_tree;
 use levada_model::{CollectTree, Principal, QueueConfig};
 use serde_json::{Value, json};
 
@@ -265,6 +266,6 @@ fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     settings::check_spelling(name, value)?;
     let takes_json = QueueConfig::keys().iter().any(|key| key.name == name && !key.default_value().is_string());
-    let json = if takes_json { serde_json::from_str(value).ok() } else { None };
+    let json = if takes_json { read_tree(value).ok() } else { None };
     Ok((name.to_owned(), settings::to_stored_form(name, json.unwrap_or_else(|| Value::from(value)))))
 }

@@ -12,6 +12,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use levada_api::registry::{SchemaBody, SchemaContent, SchemaLink, SubjectSchema};
 use levada_api::{DryRunSchema, SchemaDryRun};
 use levada_client::{Client, SchemaQuery};
+use levada_model::json::read_tree;
 use levada_model::{SchemaReference, SchemaType, Subject};
 use serde_json::{Value, json};
 
@@ -277,7 +278,7 @@ pub(crate) fn guess_type(file: &Path, text: &str) -> Result<SchemaType, &'static
     match file.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase().as_str() {
         "avsc" => Ok(SchemaType::Avro),
         "proto" => Ok(SchemaType::Protobuf),
-        "json" => guess_json_type(&serde_json::from_str(text).unwrap_or_default()),
+        "json" => guess_json_type(&read_tree(text).unwrap_or_default()),
         _ => Err("the file does not end in .avsc, .proto or .json; add --type with AVRO, PROTOBUF or JSON"),
     }
 }

@@ -14,6 +14,7 @@ use levada_api::{AlterTopic, Topic};
 use levada_client::Client;
 use levada_iceberg::Inference;
 use levada_model::TableSchema;
+use levada_model::json::Tree;
 use serde_json::Value;
 
 use crate::confirmation::Confirmation;
@@ -141,7 +142,8 @@ fn names_in_engines(topic: &str) -> String {
 }
 
 fn read_schema(path: &Path) -> anyhow::Result<Value> {
-    parse_json(&read_text(path)?).with_context(|| format!("{} is not JSON", path.display()))
+    let Tree(schema) = parse_json(&read_text(path)?).with_context(|| format!("{} is not JSON", path.display()))?;
+    Ok(schema)
 }
 
 async fn find_schema(client: &Client, topic: &Topic, stream: Option<&str>) -> anyhow::Result<Value> {

@@ -12,6 +12,7 @@ use levada_api::{
     RejectedWrites, Topic, TruncateBefore, WaitingFor,
 };
 use levada_client::Client;
+use levada_model::json::read_tree;
 use levada_model::{ConfigKey, KafkaSetting};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -446,7 +447,7 @@ fn setting(text: &str) -> Result<(String, Value), String> {
     }
     let is_switch =
         ConfigKey::all().iter().any(|key| key.name == name && key.default_value().is_boolean() && !key.takes_text());
-    let json = serde_json::from_str(value).ok();
+    let json = read_tree(value).ok();
     let json = json.filter(|value: &Value| value.is_number() || value.is_object() || is_switch);
     let value = match json {
         Some(json) if KafkaSetting::named(name).is_none() => json,

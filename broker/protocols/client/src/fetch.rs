@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use levada_api::{Offsets, PartitionOffset, media};
 use levada_boxed::boxed;
+use levada_model::json::trees;
 use reqwest::header::ACCEPT;
 use reqwest::{Method, RequestBuilder};
 use serde::Deserialize;
@@ -49,7 +50,7 @@ pub struct FetchedPartition {
     /// The records in the order of their offsets.
     pub records: Vec<Record>,
     /// Offsets whose records were lost, as the server's JSON.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "trees")]
     pub gaps: Vec<serde_json::Value>,
     /// The offset to read next.
     pub next_offset: u64,
@@ -67,7 +68,7 @@ pub struct FetchedTopic {
     /// The records. Those of one partition are in order.
     pub records: Vec<Record>,
     /// Offsets whose records were lost, as the server's JSON.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "trees")]
     pub gaps: Vec<serde_json::Value>,
     /// The cursor to read on from, for all partitions.
     pub cursor: String,

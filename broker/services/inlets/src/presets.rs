@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use levada_api::{PutInlet, echo};
 use levada_model::json::JsonPointer;
-use serde_json::{Map, Value};
+use levada_model::json::read_tree;
+use serde_json::Value;
 
 use crate::error::InletError;
 use crate::request::InletRequest;
@@ -60,10 +61,11 @@ impl CredentialField {
 /// The document with those fields and options of its preset that it lacks.
 pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderSettings), InletError> {
     let Some(name) = &document.preset else { return Ok((document.clone(), SenderSettings::default())) };
-    let mut presets: BTreeMap<String, Map<String, Value>> =
-        serde_json::from_str(include_str!("presets.json")).expect("the file has an object for each name");
-    let Some(mut fields) = presets.remove(name) else {
-        let names = presets.into_keys().collect::<Vec<_>>().join(", ");
+    let Ok(Value::Object(mut presets)) = read_tree(include_str!("presets.json")) else {
+        unreachable!("the file has an object")
+    };
+    let Some(Value::Object(mut fields)) = presets.remove(name) else {
+        let names = presets.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         return Err(InletError::field("/preset", format!("unknown preset {:?}: expected one of {names}", echo(name))));
     };
     let pointers = fields.remove("credential_fields").unwrap_or_default();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use levada_model::TimeUnit;
+use levada_model::json::trees;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -412,12 +413,12 @@ fn earliest() -> String {
 
 /// Any JSON value, also null.
 fn there<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
-    Value::deserialize(deserializer).map(Some)
+    trees(deserializer).map(Some)
 }
 
 /// Milliseconds since 1970, or a date.
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
-    let value = Value::deserialize(deserializer)?;
+    let value: Value = trees(deserializer)?;
     let time = read_time(&value.as_str().map_or_else(|| value.to_string(), str::to_owned));
     time.map(|time| Some(time.0)).map_err(|rule| D::Error::custom(format_args!("expected {rule}")))
 }

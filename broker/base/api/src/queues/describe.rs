@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::json::trees;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::GroupStart;
-use crate::strict::unique_names;
+use crate::strict::named_trees;
 
 /// A queue to create, or new settings for an existing queue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -18,7 +19,7 @@ pub struct PutQueue {
     #[schema(pattern = "^[a-zA-Z0-9._-]{1,249}$")]
     pub topic: String,
     /// Queue settings that override the defaults. They replace all earlier settings.
-    #[serde(default, deserialize_with = "unique_names")]
+    #[serde(default, deserialize_with = "named_trees")]
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
     /// Where a new queue begins. Defaults to `earliest`. An existing queue keeps its offsets.
@@ -57,6 +58,7 @@ pub struct Queue {
     /// All topics in which the queue has partitions.
     pub topics: Vec<String>,
     /// All settings with their values.
+    #[serde(deserialize_with = "trees")]
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
     /// The principal on whose behalf the broker stores the queue's dead letters: the one that last set the dead-letter

@@ -8,7 +8,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::strict::{object, objects, unique_names, whole_if_there};
+use crate::strict::{named_trees, object, objects, unique_names, whole_if_there};
 use crate::{CreateTopic, MirrorColumn, Projects};
 
 /// A request to make the broker's SQL definitions match a set of files.
@@ -106,7 +106,7 @@ pub struct AssumedTopic {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u32>,
     /// Topic settings that override the defaults.
-    #[serde(default, deserialize_with = "unique_names")]
+    #[serde(default, deserialize_with = "named_trees")]
     #[schema(value_type = Object)]
     pub config: BTreeMap<String, Value>,
 }

@@ -45,8 +45,9 @@ impl ConfigSchema {
     ///
     /// # Errors
     /// The first rule that the config breaks.
-    pub fn check(&self, mut config: Value) -> Result<(), Mismatch> {
-        value::unify_numbers(&mut config);
+    pub fn check(&self, config: Value) -> Result<(), Mismatch> {
+        // The rules expect equal numbers to be equal values.
+        let config = value::read(&config.to_string());
         validation::apply(&self.graph, &self.rules, &config, Surplus::Checked, STEPS_MAX)
     }
 }

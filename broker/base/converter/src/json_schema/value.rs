@@ -3,23 +3,12 @@
 use std::cmp::Ordering;
 use std::io::Write as _;
 
-use levada_model::json::{self, Cursor, JsonError};
-use levada_model::ordered;
-use serde_json::{Map, Value};
+use levada_model::{json, ordered};
+use serde_json::Value;
 
-/// The tree of valid JSON. `serde_json` would reject some of it: 128 levels, `1e999`, and half of a surrogate pair.
+/// The tree of valid JSON.
 pub(super) fn read(json: &str) -> Value {
-    Cursor::new(json.as_bytes()).and_then(|mut cursor| take(&mut cursor)).expect("the text was checked")
-}
-
-/// Gives a tree of `serde_json` the numbers that [`read`] gives.
-pub(super) fn unify_numbers(value: &mut Value) {
-    match value {
-        Value::Number(own) if own.is_f64() => *value = number(&own.to_string()),
-        Value::Array(items) => items.iter_mut().for_each(unify_numbers),
-        Value::Object(members) => members.values_mut().for_each(unify_numbers),
-        _ => {}
-    }
+    json::read_record_tree(json).expect("the text was checked")
 }
 
 /// Appends valid JSON with one spelling of each string and number, and with sorted members. Only `properties` keep
@@ -71,29 +60,4 @@ pub(super) fn order(one: &Value, other: &Value) -> Ordering {
     let [one, other] =
         [one, other].map(|value| (value.as_f64(), value.as_number().and_then(|number| number.as_i128())));
     one.partial_cmp(&other).expect("JSON has no NaN")
-}
-
-fn take(cursor: &mut Cursor<'_>) -> Result<Value, JsonError> {
-    let mut members = Map::new();
-    if cursor.take_object(|cursor, name| take(cursor).map(|value| drop(members.insert(name.to_owned(), value))))? {
-        return Ok(members.into());
-    }
-    let mut elements = Vec::new();
-    if cursor.take_array(|cursor| take(cursor).map(|value| elements.push(value)))? {
-        return Ok(elements.into());
-    }
-    Ok(match cursor.take_value()? {
-        "null" => Value::Null,
-        "true" => true.into(),
-        "false" => false.into(),
-        scalar => json::string(scalar).map_or_else(|| number(scalar), Value::from),
-    })
-}
-
-/// `1.0` gives an integer, so that equal numbers are equal values.
-fn number(text: &str) -> Value {
-    text.parse::<i64>().map(Value::from).or_else(|_| text.parse::<u64>().map(Value::from)).unwrap_or_else(|_| {
-        let number = text.parse::<f64>().expect("it is a number of JSON").clamp(f64::MIN, f64::MAX);
-        if number.fract() == 0.0 && number.abs() < i64::MAX as f64 { (number as i64).into() } else { number.into() }
-    })
 }

@@ -1,6 +1,7 @@
 //! The built-in filter: conditions for one value inside a JSON record.
 
 use std::cmp::Ordering;
+use std::collections::HashMap;
 
 use levada_model::{JsonTest, Number, json};
 use serde_json::Value;
@@ -94,21 +95,20 @@ fn equals(found: &str, operand: &Value) -> bool {
         Value::Number(_) | Value::String(_) => order(found, operand) == Some(Ordering::Equal),
         Value::Null => found == "null",
         Value::Bool(bool) => found == if *bool { "true" } else { "false" },
-        Value::Array(_) | Value::Object(_) => {
-            serde_json::from_str(found).is_ok_and(|found: Value| same(&found, operand))
+        Value::Array(operands) => {
+            let mut elements = json::elements(found);
+            found.starts_with('[')
+                && operands.iter().all(|operand| elements.next().is_some_and(|element| equals(element, operand)))
+                && elements.next().is_none()
         }
-    }
-}
-
-/// Compares documents. Numbers are compared by value.
-fn same(a: &Value, b: &Value) -> bool {
-    match (a, b) {
-        (Value::Number(a), Value::Number(b)) => Number::from(a).compare(Number::from(b)) == Ordering::Equal,
-        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b)),
-        (Value::Object(a), Value::Object(b)) => {
-            a.len() == b.len() && a.iter().all(|(name, a)| b.get(name).is_some_and(|b| same(a, b)))
+        Value::Object(operands) => {
+            let fields: HashMap<_, _> = json::members(found).collect();
+            found.starts_with('{')
+                && fields.len() == operands.len()
+                && operands
+                    .iter()
+                    .all(|(name, operand)| fields.get(name.as_str()).is_some_and(|field| equals(field, operand)))
         }
-        _ => a == b,
     }
 }
 
@@ -126,6 +126,6 @@ fn contains(found: &str, operand: &Value) -> bool {
         Value::String(operand) if found.starts_with('"') => {
             json::string(found).is_some_and(|found| found.contains(operand))
         }
-        _ => serde_json::from_str(found).is_ok_and(|elements: Vec<Value>| elements.iter().any(|e| same(e, operand))),
+        _ => json::elements(found).any(|element| equals(element, operand)),
     }
 }

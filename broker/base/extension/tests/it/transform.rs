@@ -102,6 +102,21 @@ fn contains_searches_strings_and_arrays() {
 }
 
 #[test]
+fn arrays_and_objects_are_compared_whatever_their_other_parts_are() {
+    let wrapper = r#"{"$serde_json::private::RawValue":"\"a\""}"#;
+    for odd in [r#""\ud83d""#, "1e999", wrapper] {
+        assert!(keeps(JsonTest::Contains, json!("a"), &format!(r#"[{odd},"a"]"#)), "{odd}");
+        assert!(!keeps(JsonTest::Contains, json!("a"), &format!("[{odd}]")), "{odd}");
+        assert!(!keeps(JsonTest::Equals, json!(["a"]), &format!("[{odd}]")), "{odd}");
+    }
+    assert!(keeps(JsonTest::Equals, json!({"$serde_json::private::RawValue": "\"a\""}), wrapper));
+    assert!(keeps(JsonTest::Equals, json!({"x": [], "y": {}}), r#"{ "y": { }, "x": [ ] }"#));
+    for (operand, value) in [(json!([]), "{}"), (json!({}), "[]"), (json!([1]), "[1,1]"), (json!({}), r#"{"x":1}"#)] {
+        assert!(!keeps(JsonTest::Equals, operand.clone(), value), "{operand} {value}");
+    }
+}
+
+#[test]
 fn only_not_equals_and_not_exists_accept_a_missing_member() {
     let nothing = [
         None,

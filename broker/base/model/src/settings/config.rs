@@ -544,7 +544,7 @@ impl ConfigKey {
     }
 
     fn invalid(&self, value: &Value) -> ConfigError {
-        let unquoted = value.as_str().and_then(|text| serde_json::from_str::<Value>(text).ok());
+        let unquoted = value.as_str().and_then(|text| crate::json::read_tree(text).ok());
         let rule = match unquoted.filter(|unquoted| (self.check)(unquoted)) {
             Some(_) => format!("{}; remove the quotes around the value", self.rule),
             None => self.rule.to_owned(),

@@ -8,6 +8,7 @@ mod choice;
 mod pointer;
 mod rewrite;
 mod spelling;
+mod tree;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -20,6 +21,7 @@ pub use choice::{Choice, differs_only_by_case};
 pub use pointer::{JsonPointer, JsonPointerError, JsonPointers};
 pub use rewrite::rewrite_parts;
 pub use spelling::{in_one_line, is_same_json};
+pub use tree::{Tree, Trees, read_record_tree, read_tree, to_tree, trees};
 
 // `Cursor::nested` has a bit for each level, and names the limit.
 const _: () = assert!(JSON_DEPTH_MAX == u128::BITS as usize);
@@ -56,6 +58,11 @@ impl JsonError {
     pub fn position(&self) -> usize {
         self.at
     }
+
+    /// What the reader expected at that byte.
+    pub fn cause(&self) -> &'static str {
+        self.cause
+    }
 }
 
 impl fmt::Display for JsonError {
@@ -63,6 +70,8 @@ impl fmt::Display for JsonError {
         write!(f, "{} at byte {}", self.cause, self.at + 1)
     }
 }
+
+impl std::error::Error for JsonError {}
 
 impl<'a> Member<'a> {
     /// Returns the unescaped name.

@@ -7,6 +7,7 @@ use levada_metadata::{
     Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, TopicImage, TrialImage,
     VersionNumbers,
 };
+use levada_model::json::trees;
 use levada_model::{ClusterId, ModuleName, NameError, PartitionIndex, Principal, ProducerId, TopicId, TopicName};
 use levada_replication::Nodes;
 use serde::de::DeserializeOwned;
@@ -75,6 +76,7 @@ pub(crate) struct ClusterRow {
 struct TopicRow {
     id: TopicId,
     version: u64,
+    #[serde(deserialize_with = "trees")]
     config: std::collections::BTreeMap<String, Value>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     follows_confluent: bool,

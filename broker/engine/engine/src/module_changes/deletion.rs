@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use levada_engine_errors::ModuleError;
 use levada_metadata::{Command, Image, ModuleUse, module_uses};
+use levada_model::json::read_tree;
 use levada_model::{CollectTree, Feature, ModuleName, ModuleRef, Principal, Timestamp};
 use levada_running_coordinators::AssignorVote;
 use levada_threads::run_blocking;
-use serde_json::Value;
 
 use super::ModuleChanges;
 
@@ -83,11 +83,11 @@ fn check_unneeded(
 
 /// Whether a function in JavaScript has its body in this module.
 pub(super) fn is_code_of_function(image: &Image, name: &ModuleName) -> bool {
-    let declaration = image.functions.get(name).and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let declaration = image.functions.get(name).and_then(|text| read_tree(text).ok());
     declaration.is_some_and(|declaration| declaration["script"].is_object())
 }
 
 /// The module in the declaration of a function.
 fn module_of(declaration: &str) -> Option<ModuleRef> {
-    ModuleRef::new(serde_json::from_str::<Value>(declaration).ok()?["module"].as_str()?).ok()
+    ModuleRef::new(read_tree(declaration).ok()?["module"].as_str()?).ok()
 }

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use levada_api::registry::SchemaBody;
 use levada_api::{ErrorCode, SqlRequest};
 use levada_client::{Client, ClientError};
+use levada_model::json::read_tree;
 use serde_json::{Value, json};
 use tracing::info;
 
@@ -45,7 +46,7 @@ pub(super) async fn put_avro(client: &Client) -> anyhow::Result<()> {
     if exists(client, AVRO_TOPIC).await? {
         return Ok(());
     }
-    let mut first: Value = serde_json::from_str(AVRO_SCHEMA)?;
+    let mut first = read_tree(AVRO_SCHEMA)?;
     first["fields"].as_array_mut().and_then(Vec::pop);
     for schema in [first.to_string(), AVRO_SCHEMA.to_owned()] {
         client.register_schema(&format!("{AVRO_TOPIC}-value"), &SchemaBody { schema, ..SchemaBody::default() }).await?;

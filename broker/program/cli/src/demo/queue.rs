@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use levada_api::{Acknowledge, ErrorCode, PutQueue, Receive};
 use levada_client::{Client, ClientError, ReceivedRecord};
-use serde_json::Value;
+use levada_model::json::read_tree;
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
@@ -55,7 +55,7 @@ async fn work(client: &Client) -> Result<(), ClientError> {
     }
     let mut results = Acknowledge::default();
     for ReceivedRecord { receipt, delivery_count, record } in records {
-        let report: Value = serde_json::from_slice(record.readable_value().unwrap_or_default()).unwrap_or_default();
+        let report = read_tree(record.readable_value().unwrap_or_default()).unwrap_or_default();
         if report["magnitude"].as_f64() >= Some(STRONG_MAGNITUDE) && delivery_count < STRONG_ATTEMPTS {
             results.release.push(receipt);
         } else {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use levada_api::strict::{from_json, pointer_token};
 use levada_api::{FieldError, Problem};
 use levada_client::ClientError;
+use levada_model::json::read_tree;
 use levada_model::{ConfigKey, ProjectName};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Number, Value};
@@ -263,7 +264,7 @@ impl Entry<'_> {
     /// Replaces a member that is a JSON text with its value. TOML itself has no null.
     pub(super) fn resolve_json(&mut self, member: &str) -> anyhow::Result<()> {
         if let Some(text) = self.members[member].as_str() {
-            self.members[member] = self.at(&format!("/{member}"), serde_json::from_str(text))?;
+            self.members[member] = self.at(&format!("/{member}"), read_tree(text))?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, bail, ensure};
 use levada_client::Client;
+use levada_model::json::Tree;
 use levada_model::{ColumnType, TableColumn, TableSchema};
 use levada_sql::Type;
 use levada_sql::syntax::parse_type;
@@ -22,7 +23,7 @@ pub(super) async fn schema(
 ) -> anyhow::Result<TableSchema> {
     let name = find(client, topic, stream).await?;
     let mut columns = Vec::new();
-    for row in rows::<Value>(client, &format!("DESCRIBE `{name}`")).await? {
+    for Tree(row) in rows(client, &format!("DESCRIBE `{name}`")).await? {
         let column = text(&row, "name");
         if row["key"] == true {
             note(format!("{column} gets no column: it is in the key, which is the column record_key"));
@@ -48,8 +49,9 @@ pub(super) async fn schema(
 /// The name of a declaration as it is stored, if it reads this topic as JSON or with a schema. As in SQL, its case may
 /// differ.
 async fn find(client: &Client, topic: &str, stream: &str) -> anyhow::Result<String> {
-    let mut declared: Vec<Value> = rows(client, "SHOW STREAMS").await?;
-    declared.extend(rows::<Value>(client, "SHOW TABLES").await?);
+    let streams = rows(client, "SHOW STREAMS").await?;
+    let tables = rows(client, "SHOW TABLES").await?;
+    let declared: Vec<Value> = streams.into_iter().chain(tables).map(|Tree(row)| row).collect();
     let found = declared.iter().find(|row| row["name"] == stream);
     let Some(found) = found.or_else(|| declared.iter().find(|row| text(row, "name").eq_ignore_ascii_case(stream)))
     else {

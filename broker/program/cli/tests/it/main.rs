@@ -20,6 +20,7 @@ mod inlets;
 mod input;
 mod installation;
 mod interface;
+mod json_readers;
 mod kafka;
 mod kill;
 mod kill_group;

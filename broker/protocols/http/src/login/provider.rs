@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::header;
 use levada_api::echo;
+use levada_model::json::read_tree;
 use levada_model::limits::{OIDC_PROVIDER_TIMEOUT_MS, OIDC_RESPONSE_BYTES_MAX};
 use levada_threads::boxed;
 use levada_tls::HandshakeError;
@@ -69,7 +70,7 @@ pub(super) async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Va
         body.extend_from_slice(&piece);
     }
     let status = response.status();
-    let json = serde_json::from_slice::<Value>(&body).ok();
+    let json = read_tree(&body).ok();
     if !status.is_success() {
         // RFC 6749 §5.2. The description beside it could repeat a secret.
         let code = json.as_ref().and_then(|json| json["error"].as_str()).map(|code| format!(" ({:?})", echo(code)));

@@ -269,7 +269,7 @@ fn refuse_left_out(body: &[u8]) -> Result<(), Problem> {
     let body = json::check(body)
         .map_err(|error| Problem::new(ErrorCode::InvalidJson, format!("the body is not JSON: {error}")))?;
     for (name, text) in json::members(body) {
-        let small = if text.len() <= EMPTY_BYTES_MAX { serde_json::from_str(text).ok() } else { None };
+        let small = if text.len() <= EMPTY_BYTES_MAX { json::read_tree(text).ok() } else { None };
         let object: Value = [(name, small.unwrap_or(Value::Bool(true)))].into_iter().collect();
         if let Some(field) = left_out_field(&object) {
             let detail =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::json::read_tree;
 use levada_model::{ConfigKey, KafkaSetting, QueueConfig, limits, ordered};
 use serde_json::Value;
 
@@ -65,7 +66,7 @@ pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
         Some(Value::Bool(_)) => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
         Some(default) if default.is_f64() => text.parse::<f64>().ok().map(Value::from),
         Some(Value::Number(_)) => text.parse::<i64>().ok().map(|number| capped(name, number).into()),
-        Some(Value::Object(_)) => serde_json::from_str(text).ok(),
+        Some(Value::Object(_)) => read_tree(text).ok(),
         _ if name == CLEANUP_POLICY => Some(text.replace(' ', "").into()),
         _ => None,
     };

@@ -2,10 +2,11 @@
 
 use levada_metadata::{Image, QuerySpec};
 use levada_model::Resource;
+use levada_model::json::read_tree;
 use levada_sql::SqlError;
 use levada_sql::plan::{ObjectKind, Plan, ShowKind};
 use levada_sql::syntax::{Name, with_partitions, with_property};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::declarations::is_own;
 use super::lists::List;
@@ -127,7 +128,7 @@ fn query_text(image: &Image, query: &QuerySpec) -> String {
         text = with_partitions(&text, topic.active_count());
     }
     for stage in query.stages.iter().filter_map(|stage| image.processors.get(stage)) {
-        let document: Value = serde_json::from_str(&stage.spec.document).unwrap_or_default();
+        let document = read_tree(&stage.spec.document).unwrap_or_default();
         let mut starts =
             document["sources"].as_array().into_iter().flatten().filter_map(|source| source["start"].as_str());
         if let Some(start) = starts.find(|start| *start != "earliest") {

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use jiff::{Span, SpanRelativeTo};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
 use super::{ConfigError, ConfigKey, number, one_of, text};
+use crate::json::trees;
 use crate::{TopicName, dead_letter, limits};
 
 /// The settings of a queue: those that were set, and the values in use.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "BTreeMap<String, Value>", into = "BTreeMap<String, Value>")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(into = "BTreeMap<String, Value>")]
 pub struct QueueConfig {
     set: BTreeMap<String, Value>,
     /// `delay.header`.
@@ -248,6 +249,13 @@ impl QueueConfig {
     /// A description of what is wrong with the text.
     pub fn from_json(json: &str) -> Result<Self, String> {
         serde_json::from_str(json).map_err(|error| error.to_string())
+    }
+}
+
+impl<'de> Deserialize<'de> for QueueConfig {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let set: BTreeMap<String, Value> = trees(deserializer)?;
+        set.try_into().map_err(serde::de::Error::custom)
     }
 }
 

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use super::read_record_tree;
 use crate::Unmarked as _;
 use crate::limits::MESSAGE_BYTES_MAX;
 
@@ -25,7 +26,7 @@ pub fn is_same_json(value: &[u8], value_text: &[u8]) -> bool {
         return true;
     }
     value.len().max(text.len()) <= MESSAGE_BYTES_MAX
-        && matches!((serde_json::from_slice(value), serde_json::from_str(text)), (Ok(a), Ok(b)) if is_same(&a, &b))
+        && matches!((read_record_tree(value), read_record_tree(text)), (Ok(a), Ok(b)) if is_same(&a, &b))
 }
 
 /// Compares numbers as doubles, which is all that many programs keep of them.

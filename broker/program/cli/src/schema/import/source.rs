@@ -7,8 +7,8 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use levada_api::registry::{RegistryConfig, SchemaLink, SubjectSchema, left_out_field};
 use levada_client::{Client, ClientError, ClientOptions};
+use levada_model::json::Tree;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use crate::connection::{read_pem, read_secret};
 use crate::failure::Usage;
@@ -136,7 +136,7 @@ async fn read_contents(client: &Client) -> anyhow::Result<Contents> {
     Ok(Contents { versions, configs, highest_id })
 }
 
-fn supported<T: DeserializeOwned>(object: Value, name: &str) -> anyhow::Result<T> {
+fn supported<T: DeserializeOwned>(Tree(object): Tree, name: &str) -> anyhow::Result<T> {
     if let Some(field) = left_out_field(&object) {
         bail!(
             "{name} has the field {field}, which Levada does not support, and without which clients would behave differently"

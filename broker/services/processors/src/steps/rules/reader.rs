@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use levada_engine::{ANSWER_WAIT_MAX, Decoder, EngineHandle, PartitionHandle, Topic, refresh_marks};
 use levada_extension::{CallSection, ModuleConfigError};
+use levada_model::json::read_tree;
 use levada_model::limits::{
     MODULE_CALL_BYTES_MAX, MODULE_RULES_BYTES_MAX, MODULE_RULES_READ_BYTES_MAX, READ_BYTES_DEFAULT,
 };
 use levada_model::{CollectTree, LeaderEpoch, ModuleRef, Offset, Principal, TopicName};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_for};
-use serde_json::Value;
 use serde_json::value::RawValue;
 use thiserror::Error;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
@@ -349,9 +349,8 @@ fn check_rules_size(rules: &BTreeMap<&str, &RawValue>) -> Result<(), String> {
 /// depth.
 fn check_value(key: &str, value: &RawValue) -> Result<(), String> {
     // In the config, a rule is two levels deep.
-    let Err(error) = serde_json::from_str::<Value>(&format!("[[{value}]]")) else { return Ok(()) };
-    let position = format!(" at line {} column {}", error.line(), error.column());
-    let cause = error.to_string().replace(&position, "");
+    let Err(error) = read_tree(format!("[[{value}]]")) else { return Ok(()) };
+    let cause = error.cause();
     Err(describe_rule(key.as_bytes(), &format!("a config cannot have its value: {cause}")))
 }
 

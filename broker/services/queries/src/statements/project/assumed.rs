@@ -9,13 +9,14 @@ use levada_api::{
 };
 use levada_engine::{CreateTopic, NewSchema, PreparedSchemas, TopicError};
 use levada_metadata::{Command, Image, MirrorImage, ProcessorSpec, RegistryChange, RegistrySettings};
+use levada_model::json::read_tree;
 use levada_model::{CollectTree, ModuleRef, Operation, ProcessorName, Resource, Subject, TopicConfig};
 use levada_processors::{ProcessorError, to_spec};
 use levada_sql::SqlError;
 use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
 use levada_sql::syntax::parse_type;
 use levada_threads::boxed;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::definitions::Definition;
 use super::imagined::{imagine, imagine_topic};
@@ -80,7 +81,7 @@ impl Attempt<'_> {
             Err(ProcessorError::Document(fields)) => fields,
             other => return other,
         };
-        let document: Value = serde_json::from_str(&spec.document).unwrap_or_default();
+        let document = read_tree(&spec.document).unwrap_or_default();
         fields.retain(|(pointer, _)| {
             let (parent, member) = pointer.rsplit_once('/').unwrap_or_default();
             let module =
