@@ -121,9 +121,6 @@ fn config() -> Config {
         .max_wasm_stack(WASM_STACK_BYTES)
         .epoch_interruption(true)
         .wasm_memory64(false)
-        // Nodes of earlier releases could not compile a module that uses these proposals.
-        .wasm_wide_arithmetic(false)
-        .wasm_component_model_map(false)
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true);
     if addresses_max().is_some() {

@@ -189,6 +189,10 @@ impl ModuleHost for Host {
         Ok(self.compile_once(ModuleDigest::of(wasm), wasm)?)
     }
 
+    fn needs_upgrade(&self, wasm: &[u8]) -> bool {
+        crate::upgrade::needs_upgrade(wasm)
+    }
+
     fn interpreter(&self) -> Result<(Arc<dyn ModuleVersion>, Bytes), ModuleLoadError> {
         let interpreter = self.interpreter.as_ref().ok_or(ModuleLoadError::NoInterpreter)?;
         let version = self.compile_once(interpreter.digest(), &interpreter.wasm)?;

@@ -50,16 +50,8 @@ pub(crate) fn inspect(wasm: &[u8], memory_bytes_max: usize) -> Result<Form, Modu
         (_, true) => Form::Core { wasi: false },
         _ => return Err(ModuleLoadError::Invalid { detail: "it is not a WebAssembly file".to_owned() }),
     };
-    let mut inspector = Inspector {
-        form,
-        memory_bytes_max,
-        open: Vec::new(),
-        parts: 0,
-        functions: 0,
-        items: 0,
-        exports: Vec::new(),
-        has_python_types: false,
-    };
+    let mut inspector =
+        Inspector { form, memory_bytes_max, open: Vec::new(), parts: 0, functions: 0, items: 0, exports: Vec::new() };
     for payload in Parser::new(0).parse_all(wasm) {
         inspector.payload(payload.map_err(invalid)?)?;
     }
@@ -79,8 +71,6 @@ struct Inspector {
     items: u64,
     /// The instances that the outermost component exports.
     exports: Vec<String>,
-    /// Whether the outermost component has imported [`contract::COMPONENTIZE_PY_TYPES`] so far.
-    has_python_types: bool,
 }
 
 impl Inspector {
@@ -194,15 +184,12 @@ impl Inspector {
         }
         let is_allowed = match ty {
             ComponentTypeRef::Instance(_) => contract::may_import(name),
-            // Older nodes reject type aliases, and wasmtime omits them from a compiled component's imports. So only a
-            // module that already needs `Feature::TypeImports` for its interface may import them.
-            ComponentTypeRef::Type(TypeBounds::Eq(_)) => self.has_python_types,
+            ComponentTypeRef::Type(TypeBounds::Eq(_)) => true,
             _ => false,
         };
         if !is_allowed {
             return Err(ModuleLoadError::Import { import: name.to_owned() });
         }
-        self.has_python_types |= name == contract::COMPONENTIZE_PY_TYPES;
         Ok(())
     }
 

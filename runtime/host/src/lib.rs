@@ -27,6 +27,7 @@ mod state;
 mod telemetry;
 mod threads;
 mod time_limits;
+mod upgrade;
 mod version;
 mod wasi;
 

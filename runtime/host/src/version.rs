@@ -20,8 +20,7 @@ use levada_extension::{
 use levada_model::limits::{MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST};
 
 use crate::contract::{
-    AGGREGATOR_JSON, COMPONENTIZE_PY_TYPES, CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANSFORM, TRANSFORM_JSON, exports,
-    imports,
+    AGGREGATOR_JSON, CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANSFORM, TRANSFORM_JSON, exports, imports,
 };
 use crate::deadline::thread_cpu;
 use crate::engine::Meter;
@@ -46,7 +45,6 @@ pub(crate) struct Version {
     /// Whether the module exports `aggregator-json`.
     has_json_aggregator: bool,
     imports_records: bool,
-    imports_types: bool,
     /// Whether it is a script whose interpreter continues after exceptions.
     continues: bool,
     record_ms: AtomicU64,
@@ -72,7 +70,6 @@ impl Version {
         let has_json_transform = exports(component, TRANSFORM_JSON);
         let has_json_aggregator = exports(component, AGGREGATOR_JSON);
         let imports_records = imports(component, RECORDS);
-        let imports_types = imports(component, COMPONENTIZE_PY_TYPES);
         let continues = template.script.is_some() && exports(component, CONTINUE_AFTER_EXCEPTIONS);
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
@@ -85,7 +82,6 @@ impl Version {
             has_json_transform,
             has_json_aggregator,
             imports_records,
-            imports_types,
             continues,
             record_ms: limits.record_ms.into(),
             start_ms: limits.start_ms.into(),
@@ -199,10 +195,6 @@ impl ModuleVersion for Version {
 
     fn needs_records_interface(&self) -> bool {
         self.imports_records
-    }
-
-    fn needs_type_imports(&self) -> bool {
-        self.imports_types
     }
 
     fn run(&self, work: ModuleWork, caller: ModuleCaller, job: ModuleJob) -> Result<(), ModuleBusy> {

@@ -1,8 +1,6 @@
 //! The type check: it turns the syntax of an expression into one that can be evaluated. A [`Scope`] gives the columns.
 //! Not here: the types of each operator (`operators`) and function (`functions`).
 
-use levada_model::Needs;
-
 use crate::call::Call;
 use crate::coercion::{Operand, Typed};
 use crate::error::SqlError;
@@ -26,9 +24,6 @@ pub(crate) trait Scope {
 
     /// Gets each quotient that has fewer decimals than it needs.
     fn note_short_quotient(&mut self, _: &Expr) {}
-
-    /// Gets the features of each expression. A scope that compiles a part of a document keeps them.
-    fn note_needs(&mut self, _: Needs) {}
 }
 
 struct Binder<'a> {
@@ -37,21 +32,17 @@ struct Binder<'a> {
     variables: Vec<(String, Type)>,
     /// A function may bind its lambda several times, so nested ones multiply.
     visits: usize,
-    needs: Needs,
 }
 
 pub(crate) fn bind(expr: &Expr, scope: &mut dyn Scope) -> Result<Bound, SqlError> {
-    let mut binder = Binder { scope, variables: Vec::new(), visits: 0, needs: Needs::default() };
-    let operand = binder.bind(expr, false)?;
-    binder.scope.note_needs(binder.needs);
-    Ok(operand.bound)
+    let mut binder = Binder { scope, variables: Vec::new(), visits: 0 };
+    Ok(binder.bind(expr, false)?.bound)
 }
 
 /// Binds an expression where this type is expected.
 pub(crate) fn bind_as(expr: &Expr, ty: &Type, scope: &mut dyn Scope) -> Result<Bound, SqlError> {
     let mut operand = Operand { bound: bind(expr, scope)?, span: expr.span };
     operand.expect(ty)?;
-    scope.note_needs(operand.bound.needs);
     Ok(operand.bound)
 }
 
@@ -79,7 +70,7 @@ impl Binder<'_> {
         }
         let typed = match &expr.kind {
             ExprKind::Call { name, arguments, .. } => self.bind_call(expr, name, arguments, operands),
-            _ => bind_operator(expr, operands, wants_interval, &mut self.needs),
+            _ => bind_operator(expr, operands, wants_interval),
         };
         self.finish(expr, typed?)
     }
@@ -113,7 +104,6 @@ impl Binder<'_> {
             _ => has_only_constants(&node),
         };
         let bound = Bound::new(ty, node, excerpt(expr));
-        self.needs.merge(bound.needs);
         Ok(Operand { bound: if is_constant { bound.folded(expr.span) } else { bound }, span: expr.span })
     }
 
@@ -128,11 +118,9 @@ impl Binder<'_> {
     fn bind_call(&mut self, expr: &Expr, name: &Name, syntax: &[Expr], operands: Vec<Operand>) -> Typed {
         let open_lambdas = (0..syntax.len()).filter(|index| is_lambda(&syntax[*index])).collect();
         let bind_lambda = &mut |body: &Expr, names: &[Name], types: &[Type]| self.bind_lambda(body, names, types);
-        let mut call =
-            Call { name, span: expr.span, syntax, operands, open_lambdas, bind_lambda, needs: Needs::default() };
+        let mut call = Call { name, span: expr.span, syntax, operands, open_lambdas, bind_lambda };
         let function = bind_scalar(&mut call)?;
-        let Call { operands, open_lambdas, needs, .. } = call;
-        self.needs.merge(needs);
+        let Call { operands, open_lambdas, .. } = call;
         match open_lambdas.first() {
             Some(index) => Err(misplaced_lambda(&syntax[*index])),
             None => Ok(function.with_arguments(operands)),

@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use levada_model::Needs;
-
 use crate::coercion::{Operand, unify};
 use crate::error::{Span, SqlError};
 use crate::expression::{Body, Bound, Node};
@@ -26,8 +24,6 @@ pub(crate) struct Call<'a> {
     /// The lambdas that no function has taken yet.
     pub(crate) open_lambdas: Vec<usize>,
     pub(crate) bind_lambda: &'a mut BindLambda<'a>,
-    /// The features of the function, with these arguments.
-    pub(crate) needs: Needs,
 }
 
 /// A function for arguments of known types.

@@ -2,8 +2,6 @@
 
 use std::mem;
 
-use levada_model::Feature;
-
 use crate::conversion::Conversion;
 use crate::error::{Span, SqlError};
 use crate::expression::{Bound, Node, Test};
@@ -32,11 +30,6 @@ impl Operand {
 
     pub(crate) fn ty(&self) -> &Type {
         self.bound.ty()
-    }
-
-    /// Notes that only nodes with this feature can use it in this way.
-    pub(crate) fn need(&mut self, feature: Feature) {
-        self.bound.needs.add(feature);
     }
 
     /// Converts it where this type is expected. A text literal also serves as a time, and so does a written integer.
@@ -73,7 +66,6 @@ impl Operand {
         };
         if let Some((ty, node)) = read {
             self.bound = Bound::new(ty, node, self.bound.label());
-            self.need(Feature::SqlConversions);
         }
     }
 
@@ -84,7 +76,6 @@ impl Operand {
             return Ok(());
         }
         self.convert_checked(Conversion::Implicit(to.clone()), to)?;
-        self.need(Feature::SqlTimeNumbers);
         Ok(())
     }
 
@@ -108,13 +99,11 @@ impl Operand {
     }
 
     /// Checks that `CAST` allows it.
-    pub(crate) fn check_cast(&mut self, to: &Type) -> Result<(), SqlError> {
+    pub(crate) fn check_cast(&self, to: &Type) -> Result<(), SqlError> {
         match (self.ty(), to) {
             (from, _) if from.casts_to(to) => (),
-            (Type::Boolean, Type::Int | Type::BigInt) | (Type::Int | Type::BigInt, Type::Date) => {
-                self.need(Feature::SqlConversions)
-            }
-            (Type::Int, Type::Time) if self.is_written_integer() => self.need(Feature::SqlTimeNumbers),
+            (Type::Boolean, Type::Int | Type::BigInt) | (Type::Int | Type::BigInt, Type::Date) => (),
+            (Type::Int, Type::Time) if self.is_written_integer() => (),
             (from, _) => {
                 let is_ms = *from == Type::BigInt && to.is_time();
                 let remedy = if is_ms { ": for milliseconds, write FROM_UNIXTIME around it" } else { "" };
@@ -167,9 +156,6 @@ impl Operand {
                     .is_some_and(|text| is_time_text(text) || (operator.is_order() && is_spelled_day(text)))
         });
         let ty = is_time.then_some(Type::Timestamp).or(comparison_type(self.ty(), other.ty()));
-        if ty.is_none() {
-            other.need(Feature::SqlTimeNumbers);
-        }
         let Some(ty) = ty.or_else(|| self.type_beside(&other)).or_else(|| other.type_beside(self)) else {
             let label = self.bound.label();
             let ty = self.ty();
@@ -237,7 +223,6 @@ pub(crate) fn unify(operands: &mut [Operand]) -> Result<Type, SqlError> {
     let ty = match common_type(operands, Type::common) {
         Ok(ty) => ty,
         Err(_) => {
-            operands[0].need(Feature::SqlConversions);
             read_literals(operands)?;
             common_type(operands, Type::merged)?
         }

@@ -5,8 +5,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use levada_model::Timestamp;
 use levada_model::json::{self, Choice};
-use levada_model::{Needs, Timestamp};
 use rust_decimal::Decimal;
 
 use crate::cast::expected;
@@ -34,8 +34,6 @@ pub(crate) struct Bound {
     node: Node,
     /// The start of its SQL text, for the counts.
     label: Box<str>,
-    /// The features of its conversions and operators, also of those that were folded into a constant.
-    pub(crate) needs: Needs,
 }
 
 pub(crate) enum Node {
@@ -132,8 +130,7 @@ impl Node {
 
 impl Bound {
     pub(crate) fn new(ty: Type, node: Node, label: impl Into<Box<str>>) -> Self {
-        let needs = node.operands().iter().map(|operand| operand.needs).collect();
-        Self { ty, node, label: label.into(), needs }
+        Self { ty, node, label: label.into() }
     }
 
     pub(crate) fn ty(&self) -> &Type {

@@ -9,10 +9,9 @@ mod keys;
 mod view_layout;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, RowKindWord, ValueFormatWord};
-use levada_model::Needs;
 
 use crate::error::{Span, SqlError};
-use crate::syntax::{ColumnDefinition, ColumnRole, PartParser};
+use crate::syntax::{ColumnDefinition, ColumnRole, parse_columns};
 use crate::types::Type;
 use crate::value::{Value, write_object};
 
@@ -31,8 +30,6 @@ pub(crate) struct Layout {
     pub(crate) columns: Vec<ColumnDefinition>,
     pub(crate) key: KeyLayout,
     pub(crate) value: ValueLayout,
-    /// The features of the text of the columns.
-    pub(crate) needs: Needs,
 }
 
 /// The form of a value.
@@ -50,8 +47,7 @@ pub(crate) enum ValueLayout {
 impl Layout {
     /// Fails if the columns do not fit the formats.
     pub(crate) fn new(row: &ProcessorRow) -> Result<Self, SqlError> {
-        let mut needs = Needs::default();
-        let columns = PartParser(&mut needs).columns(row.columns.as_deref().unwrap_or_default())?;
+        let columns = parse_columns(row.columns.as_deref().unwrap_or_default())?;
         let mut keys = Vec::new();
         let mut values = Vec::new();
         for ColumnDefinition { name, sql_type, role } in &columns {
@@ -69,7 +65,7 @@ impl Layout {
         }
         let key = KeyLayout::new(row.format, keys, row.windowed)?;
         let value = ValueLayout::new(row.format, row.columns.is_some().then_some(&values))?;
-        Ok(Self { columns, key, value, needs })
+        Ok(Self { columns, key, value })
     }
 
     /// The key for the values of the key columns, or for `ROWKEY` if there are none. There is no key if all are NULL.

@@ -3,14 +3,14 @@
 
 use levada_api::SelectStep;
 use levada_extension::{CallBatch, CallSection, Moment};
-use levada_model::{Feature, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
 use levada_soak::quick_or_full;
 
 use crate::binder::bind;
 use crate::faults::Faults;
-use crate::functions::{FunctionKind, functions, is_built_in, is_of_first_release};
+use crate::functions::{FunctionKind, functions, is_built_in, is_reserved_function};
 use crate::rows::{Columns, RowChain, RowDecoder};
-use crate::syntax::{PartParser, parse_expression};
+use crate::syntax::parse_expression;
 use crate::types::Type;
 
 /// The column `j`.
@@ -621,36 +621,15 @@ fn the_families_of_ksqldb_handle_their_edges() {
     );
 }
 
-/// A declared function wins over any newer built-in one, so a further name would take over the calls of stored queries.
 #[test]
-fn the_first_release_gets_no_further_functions() {
-    assert_eq!(functions().filter(|function| is_of_first_release(function.name)).count(), 77);
+fn each_reserved_name_belongs_to_a_function() {
+    assert_eq!(functions().filter(|function| is_reserved_function(function.name)).count(), 77);
 }
 
 #[test]
 fn an_alias_hides_no_function() {
     for alias in functions().flat_map(|function| function.aliases()) {
-        assert!(is_built_in(alias) && !is_of_first_release(alias), "{alias}");
+        assert!(is_built_in(alias) && !is_reserved_function(alias), "{alias}");
         assert!(functions().all(|function| function.name != alias), "{alias}");
-    }
-}
-
-#[test]
-fn an_expression_needs_the_level_of_the_first_release_that_compiles_it() {
-    let newer = "NVL(1, 2); 1::INT; CAST(1 AS TEXT); 'a' ILIKE 'b'; TRUE IS TRUE; +j; j->'n'; TRIM('a', 'b'); CONCAT(ABS(1)); \
-                 1 = '1'; ARRAY['a', 1]; NOW() - NOW(); CAST(TRUE AS INT); TIMESTAMPADD(WEEK, 1, 0); '{}'->a; CAST(1 AS DECIMAL)";
-    let older = "IFNULL(1, 2.5); CAST(1 AS STRING); +1; j = '1'; j - j; TRIM('a'); CONCAT(j); TIMESTAMPADD(DAY, 1, 0); \
-                 1706695200000 > '2024-01-01'; ARRAY[j, 'a']; 1 || 'a'";
-    // The compiled expression has only the value of these operands.
-    let folded =
-        "ABS(1) IN ('1', 2); 'a' LIKE 1; NOT (1 = '1'); CASE 1 WHEN '1' THEN 2 END; TRANSFORM(ARRAY[1], x => x = '1')";
-    let newest = "NVL(SPLIT_INDEX('a', 'b', 0), 'c'); ARRAY_CONTAINS(j, NOW())";
-    for (texts, level) in [(older, None), (newer, Some(14)), (folded, Some(14)), (newest, Some(15))] {
-        for text in texts.split("; ") {
-            let mut decoder = RowDecoder::new(&[("j".to_owned(), Type::Json)]);
-            let expr = PartParser(&mut decoder.needs).expression(text).expect(text);
-            bind(&expr, &mut decoder).expect(text);
-            assert_eq!(decoder.needs.newest().map(Feature::level), level, "{text}");
-        }
     }
 }

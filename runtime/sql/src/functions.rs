@@ -18,6 +18,7 @@ mod postgres;
 mod prepared;
 #[cfg(test)]
 mod reference;
+mod reserved;
 mod sets;
 mod strings;
 mod times;
@@ -28,11 +29,11 @@ mod words;
 use std::ops::RangeInclusive;
 
 use levada_api::echo;
-use levada_model::{Feature, Needs};
 
 pub(crate) use aggregates::{Aggregate, Basis, Statistic};
 pub(crate) use over::{OverFunction, over_function};
 pub(crate) use postgres::{uuid_text, with_texts};
+pub(crate) use reserved::is_reserved_function;
 pub(crate) use traits::{Compares, Evaluates, Means, Reads, Takes, Traits};
 
 use crate::call::{Arguments, Call, Function};
@@ -61,46 +62,46 @@ const SUBJECTS: [(&str, &[FunctionInfo]); 16] = [
     ("Lambdas", lambdas::FUNCTIONS),
     ("From PostgreSQL", postgres::FUNCTIONS),
 ];
-/// Other names of functions, each with the name in the table, and the feature that has added the alias.
-const ALIASES: &[(&str, &str, Feature)] = &[
-    ("BTRIM", "TRIM", Feature::SqlFunctions),
-    ("CEILING", "CEIL", Feature::SqlFunctions),
-    ("CHARACTER_LENGTH", "LEN", Feature::SqlFunctions),
-    ("CHAR_LENGTH", "LEN", Feature::SqlFunctions),
-    ("CURDATE", "CURRENT_DATE", Feature::SqlFunctions),
-    ("CURRENT_TIMESTAMP", "NOW", Feature::SqlFunctions),
-    ("DATE_DIFF", "DATEDIFF", Feature::SqlFunctions),
-    ("DAYOFMONTH", "DAY", Feature::SqlFunctions),
-    ("GETDATE", "NOW", Feature::SqlFunctions),
-    ("GET_JSON_OBJECT", "EXTRACTJSONFIELD", Feature::SqlFunctions),
-    ("IIF", "IF", Feature::SqlFunctions),
-    ("JSONB_BUILD_ARRAY", "JSON_BUILD_ARRAY", Feature::SqlPostgres),
-    ("JSONB_BUILD_OBJECT", "JSON_BUILD_OBJECT", Feature::SqlPostgres),
-    ("JSON_EXTRACT_STRING", "EXTRACTJSONFIELD", Feature::SqlFunctions),
-    ("JSON_VALID", "IS_JSON_STRING", Feature::SqlFunctions),
-    ("JSON_VALUE", "EXTRACTJSONFIELD", Feature::SqlFunctions),
-    ("NVL", "IFNULL", Feature::SqlFunctions),
-    ("POW", "POWER", Feature::SqlFunctions),
-    ("PROCTIME", "NOW", Feature::SqlDialectFunctions),
-    ("REGEXP_MATCHES", "REGEXP_LIKE", Feature::SqlFunctions),
-    ("ROW_TO_JSON", "TO_JSON", Feature::SqlPostgres),
-    ("STRING_SPLIT", "SPLIT", Feature::SqlFunctions),
-    ("TODAY", "CURRENT_DATE", Feature::SqlFunctions),
-    ("TO_JSONB", "TO_JSON", Feature::SqlPostgres),
-    ("TRUNCATE", "TRUNC", Feature::SqlFunctions),
-    ("WEEKOFYEAR", "WEEK", Feature::SqlFunctions),
+/// Other names of functions, each with the name in the table.
+const ALIASES: &[(&str, &str)] = &[
+    ("BTRIM", "TRIM"),
+    ("CEILING", "CEIL"),
+    ("CHARACTER_LENGTH", "LEN"),
+    ("CHAR_LENGTH", "LEN"),
+    ("CURDATE", "CURRENT_DATE"),
+    ("CURRENT_TIMESTAMP", "NOW"),
+    ("DATE_DIFF", "DATEDIFF"),
+    ("DAYOFMONTH", "DAY"),
+    ("GETDATE", "NOW"),
+    ("GET_JSON_OBJECT", "EXTRACTJSONFIELD"),
+    ("IIF", "IF"),
+    ("JSONB_BUILD_ARRAY", "JSON_BUILD_ARRAY"),
+    ("JSONB_BUILD_OBJECT", "JSON_BUILD_OBJECT"),
+    ("JSON_EXTRACT_STRING", "EXTRACTJSONFIELD"),
+    ("JSON_VALID", "IS_JSON_STRING"),
+    ("JSON_VALUE", "EXTRACTJSONFIELD"),
+    ("NVL", "IFNULL"),
+    ("POW", "POWER"),
+    ("PROCTIME", "NOW"),
+    ("REGEXP_MATCHES", "REGEXP_LIKE"),
+    ("ROW_TO_JSON", "TO_JSON"),
+    ("STRING_SPLIT", "SPLIT"),
+    ("TODAY", "CURRENT_DATE"),
+    ("TO_JSONB", "TO_JSON"),
+    ("TRUNCATE", "TRUNC"),
+    ("WEEKOFYEAR", "WEEK"),
     // Aggregates.
-    ("STDDEV", "STDDEV_SAMP", Feature::SqlFunctions),
-    ("VARIANCE", "VAR_SAMP", Feature::SqlFunctions),
-    ("CORRELATION", "CORR", Feature::SqlFunctions),
-    ("QUANTILE_CONT", "PERCENTILE_CONT", Feature::SqlFunctions),
-    ("QUANTILE_DISC", "PERCENTILE_DISC", Feature::SqlFunctions),
-    ("APPROX_QUANTILE", "APPROX_PERCENTILE", Feature::SqlFunctions),
-    ("ARG_MIN", "MIN_BY", Feature::SqlFunctions),
-    ("ARG_MAX", "MAX_BY", Feature::SqlFunctions),
-    ("LISTAGG", "STRING_AGG", Feature::SqlFunctions),
-    ("GROUP_CONCAT", "STRING_AGG", Feature::SqlFunctions),
-    ("JSONB_AGG", "JSON_AGG", Feature::SqlPostgres),
+    ("STDDEV", "STDDEV_SAMP"),
+    ("VARIANCE", "VAR_SAMP"),
+    ("CORRELATION", "CORR"),
+    ("QUANTILE_CONT", "PERCENTILE_CONT"),
+    ("QUANTILE_DISC", "PERCENTILE_DISC"),
+    ("APPROX_QUANTILE", "APPROX_PERCENTILE"),
+    ("ARG_MIN", "MIN_BY"),
+    ("ARG_MAX", "MAX_BY"),
+    ("LISTAGG", "STRING_AGG"),
+    ("GROUP_CONCAT", "STRING_AGG"),
+    ("JSONB_AGG", "JSON_AGG"),
 ];
 /// Functions of other products, and what to write instead.
 const ALTERNATIVES: [(&[&str], &str); 9] = [
@@ -145,9 +146,6 @@ pub struct FunctionInfo {
     /// The value of the example, as JSON.
     pub result: &'static str,
     pub(crate) arguments: RangeInclusive<usize>,
-    /// The feature that has added it. No new function has [`Feature::Sql`], because a declared function may have
-    /// its name.
-    since: Feature,
     pub(crate) traits: Traits,
     code: Code,
 }
@@ -185,7 +183,7 @@ impl FunctionInfo {
 
     /// The other names that it has.
     pub fn aliases(&self) -> impl Iterator<Item = &'static str> {
-        ALIASES.iter().filter(|(_, name, _)| *name == self.name).map(|(alias, ..)| *alias)
+        ALIASES.iter().filter(|(_, name)| *name == self.name).map(|(alias, _)| *alias)
     }
 
     fn check_count(&self, count: usize, span: Span) -> Result<(), SqlError> {
@@ -230,11 +228,6 @@ pub(crate) fn is_built_in(name: &str) -> bool {
 /// The row of a built-in function, which may have been called by an alias.
 pub(crate) fn built_in(name: &Name) -> Option<&'static FunctionInfo> {
     find(&name.text)
-}
-
-/// Whether every release with SQL has a built-in function of this name, in any case.
-pub(crate) fn is_of_first_release(name: &str) -> bool {
-    since(name) == Some(Feature::Sql)
 }
 
 pub(crate) fn is_aggregate(name: &Name) -> bool {
@@ -292,21 +285,10 @@ pub(crate) fn unknown_function(name: &Name, declared: &[String]) -> SqlError {
     }
 }
 
-/// The features of a built-in function or aggregate, with any arguments.
-pub(crate) fn needs_of(name: &Name) -> Needs {
-    let mut needs = Needs::default();
-    if !is_of_first_release(&name.text) {
-        needs.add(Feature::SqlFunctions);
-        since(&name.text).into_iter().for_each(|feature| needs.add(feature));
-    }
-    needs
-}
-
 /// Checks a call that the scope has not resolved.
 pub(crate) fn bind_scalar(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let function = find(call.name()).ok_or_else(|| unknown_function(call.name, &[]).at(call.span))?;
     function.check_count(call.len(), call.span)?;
-    call.needs.merge(needs_of(call.name));
     let detail = match function.code {
         Code::Scalar(bind) => return bind(call),
         Code::Aggregate(_) => "use it in the columns of SELECT or in HAVING, and not inside another aggregate",
@@ -317,17 +299,8 @@ pub(crate) fn bind_scalar(call: &mut Call<'_>) -> Result<Function, SqlError> {
 }
 
 fn find(name: &str) -> Option<&'static FunctionInfo> {
-    let name = find_alias(name).map_or(name, |(_, listed, _)| listed);
+    let name = ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(name)).map_or(name, |(_, listed)| listed);
     functions().find(|function| function.name.eq_ignore_ascii_case(name))
-}
-
-fn find_alias(name: &str) -> Option<(&'static str, &'static str, Feature)> {
-    ALIASES.iter().copied().find(|(alias, ..)| alias.eq_ignore_ascii_case(name))
-}
-
-/// The feature that has added this name of a function.
-fn since(name: &str) -> Option<Feature> {
-    find_alias(name).map(|(.., since)| since).or_else(|| Some(find(name)?.since))
 }
 
 /// Converts the arguments that the call has, from the one with the index `first`, to these types.

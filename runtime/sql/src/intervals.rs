@@ -6,8 +6,6 @@
 
 use std::sync::LazyLock;
 
-use levada_model::Feature;
-
 use crate::calendar::{DAY_MS, Interval, civil};
 use crate::call::{Arguments, Function};
 use crate::coercion::{Operand, Typed};
@@ -77,7 +75,6 @@ impl Operand {
     /// Turns an interval into its milliseconds. Other values stay.
     pub(crate) fn measure_interval(&mut self) {
         if self.is_interval() {
-            self.need(Feature::SqlIntervals);
             self.apply(Function::new(Type::BigInt, |args| args.interval(0)?.total_ms().map(Value::Int)));
         }
     }
@@ -128,7 +125,6 @@ impl TimeOperation {
     }
 
     pub(crate) fn bind(self, operator: Operator, mut left: Operand, mut right: Operand) -> Typed {
-        left.need(Feature::SqlIntervals);
         let is_swapped = match self {
             Self::Scale => right.is_interval(),
             Self::Shift => left.is_interval(),

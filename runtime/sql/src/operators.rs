@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use levada_model::{Feature, Needs, Timestamp};
+use levada_model::Timestamp;
 use serde_json::value::RawValue;
 
 use crate::arithmetic;
@@ -25,9 +25,8 @@ const QUOTIENT_SCALE_MIN: u8 = 6;
 /// The operands that an operator has not taken yet.
 struct Operands(std::vec::IntoIter<Operand>);
 
-/// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda. `needs` gets the
-/// features of the operands that the node does not keep.
-pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_interval: bool, needs: &mut Needs) -> Typed {
+/// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda.
+pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_interval: bool) -> Typed {
     if is_comparison(expr) {
         measure_compared_intervals(&mut operands)?;
     }
@@ -54,16 +53,14 @@ pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_inter
         ExprKind::Between { is_negated, .. } => Ok(condition(between(operands)?, *is_negated, expr)),
         ExprKind::In { list, is_negated: false, .. } if list.iter().all(Expr::is_join_key) => partner_of(operands),
         ExprKind::In { list, is_negated, .. } if list.iter().any(|key| key.as_packed_list().is_some()) => {
-            needs.add(Feature::PackedLists);
             Ok(condition(in_packed_list(operands.take(), list)?, *is_negated, expr))
         }
-        ExprKind::In { is_negated, .. } => Ok(condition(member_of(operands, needs)?, *is_negated, expr)),
-        ExprKind::Like { escape, is_negated, .. } => Ok(condition(like(operands, *escape, needs)?, *is_negated, expr)),
+        ExprKind::In { is_negated, .. } => Ok(condition(member_of(operands)?, *is_negated, expr)),
+        ExprKind::Like { escape, is_negated, .. } => Ok(condition(like(operands, *escape)?, *is_negated, expr)),
         ExprKind::Case { operand, branches, .. } => case(operands, operand.is_some(), branches.len()),
         ExprKind::Cast { to, .. } => {
             let mut operand = operands.take();
             operand.cast(to)?;
-            needs.merge(operand.bound.needs);
             Ok((to.clone(), operand.bound.into_node()))
         }
         ExprKind::Field { name, .. } => field(operands.take(), name),
@@ -111,7 +108,7 @@ fn between(mut operands: Operands) -> Result<Node, SqlError> {
     Ok(Node::Tests { decisive: false, value: value.bound.into(), tests: vec![low, high] })
 }
 
-fn member_of(mut operands: Operands, needs: &mut Needs) -> Result<Node, SqlError> {
+fn member_of(mut operands: Operands) -> Result<Node, SqlError> {
     let mut value = operands.take();
     let tests = operands.0.map(|other| value.test(Operator::Equal, other)).collect::<Result<Vec<_>, _>>()?;
     let conversion = tests.first().and_then(|test| test.conversion.clone());
@@ -124,7 +121,6 @@ fn member_of(mut operands: Operands, needs: &mut Needs) -> Result<Node, SqlError
     if let Some(conversion) = conversion {
         value.convert(conversion, &Type::Null);
     }
-    needs.merge(tests.iter().map(|test| test.other.needs).collect());
     set.sort_by(Value::compare_by_length);
     Ok(Node::InSet(value.bound.into(), set))
 }
@@ -168,13 +164,12 @@ fn misplaced_packed_list(list: &Expr) -> SqlError {
     SqlError::invalid(list.span, "a packed list is a JSON array, and stands alone after IN: rename its field")
 }
 
-fn like(mut operands: Operands, escape: Option<char>, needs: &mut Needs) -> Result<Node, SqlError> {
+fn like(mut operands: Operands, escape: Option<char>) -> Result<Node, SqlError> {
     let value = operands.take_as(&Type::String)?;
     let pattern = operands.take_as(&Type::String)?;
     if let Some(Value::String(text)) = pattern.bound.constant() {
         let compiled = LikePattern::new(text, escape);
         let compiled = compiled.map_err(|_| pattern.error("it ends with its escape character: write that twice"))?;
-        needs.merge(pattern.bound.needs);
         return Ok(Node::Like(value.bound.into(), compiled));
     }
     let function = Function::new(Type::Boolean, move |arguments| {
@@ -215,7 +210,6 @@ fn condition(node: Node, is_negated: bool, expr: &Expr) -> (Type, Node) {
 
 fn negate(mut value: Operand) -> Typed {
     if value.is_interval() {
-        value.need(Feature::SqlIntervals);
         let function = Function::new(INTERVAL.clone(), |args| Ok(args.interval(0)?.repeated(-1)?.value()));
         return Ok(function.with_arguments(vec![value]));
     }
@@ -315,7 +309,6 @@ fn concatenate(mut left: Operand, mut right: Operand) -> Typed {
 fn field(mut value: Operand, name: &Name) -> Typed {
     // A JSON string is opened where an object is needed.
     if *value.ty() == Type::String {
-        value.need(Feature::SqlConversions);
         value.cast(&Type::Json)?;
     }
     match value.ty() {

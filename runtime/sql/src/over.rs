@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use levada_api::{ProcessorOver, ProcessorRank};
 use levada_extension::{Aggregator, CallBatch, Groups, ModuleCallError, OrderedCall, OrderedRows};
-use levada_model::{Needs, Timestamp};
+use levada_model::Timestamp;
 use rust_decimal::Decimal;
 
 use self::calls::{Function, OverColumn};
@@ -28,7 +28,9 @@ use crate::faults::Faults;
 use crate::formats::{invalid, read_text_key, write_partition_key, write_text_key};
 use crate::limits::SQL_TOP_ROWS_MAX;
 use crate::rows::RowDecoder;
-use crate::syntax::{Expr, ExprKind, FrameUnit, List, OverCall, PartParser, SelectItem, SortOrder};
+use crate::syntax::{
+    Expr, ExprKind, FrameUnit, List, OverCall, SelectItem, SortOrder, parse_columns, parse_select_list,
+};
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Value, decimal_to_double};
@@ -93,11 +95,6 @@ impl OverPlan {
     /// The names and types of the result: those of the input, and then the calls.
     pub fn columns(&self) -> &[(String, Type)] {
         &self.columns
-    }
-
-    /// The features of its SQL.
-    pub fn needs(&self) -> Needs {
-        self.decoder.needs
     }
 
     /// The names of the columns of `PARTITION BY`.
@@ -265,16 +262,12 @@ impl OverPlan {
     }
 
     fn of_texts(input: &str, calls: &str) -> Result<Self, SqlError> {
-        let mut needs = Needs::default();
-        let input =
-            PartParser(&mut needs).columns(input)?.into_iter().map(|column| (column.name.text, column.sql_type));
-        let calls = PartParser(&mut needs).select_list(calls)?.into_iter().map(|item| match item {
+        let input = parse_columns(input)?.into_iter().map(|column| (column.name.text, column.sql_type));
+        let calls = parse_select_list(calls)?.into_iter().map(|item| match item {
             SelectItem::Value { value, alias: Some(name) } => Ok((name.text, value)),
             _ => Err(invalid("expected calls with OVER, each with AS and a name")),
         });
-        let mut plan = Self::new(&input.collect::<Vec<_>>(), &calls.collect::<Result<Vec<_>, _>>()?, None)?;
-        plan.decoder.needs.merge(needs);
-        Ok(plan)
+        Self::new(&input.collect::<Vec<_>>(), &calls.collect::<Result<Vec<_>, _>>()?, None)
     }
 }
 

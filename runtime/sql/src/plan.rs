@@ -24,7 +24,7 @@ pub use catalog::{
 };
 pub use definitions::lineage::{groups_by_key, keeps_keys, term_at_source};
 pub use definitions::mirrored::{DatabaseType, MirroredColumn};
-pub use definitions::review::{Review, review};
+pub use definitions::review::clock_warning;
 pub use definitions::texts::with_values;
 pub use definitions::used_columns::{copied_path, keeps_columns, lost_columns, normalize_columns};
 pub use documents::{depends_on_order, reads_clock};

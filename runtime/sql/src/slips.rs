@@ -57,7 +57,7 @@ impl Statement {
         slips
     }
 
-    pub(crate) fn slip_in_properties(&self) -> Option<String> {
+    fn slip_in_properties(&self) -> Option<String> {
         let StatementKind::Create(create) = &self.kind else { return None };
         let pattern = create.properties.iter().find(|property| property.name.is("TIMESTAMP_FORMAT"))?;
         Some(format!("TIMESTAMP_FORMAT {}", TimePattern::new(&pattern.value).ok()?.slip()?))

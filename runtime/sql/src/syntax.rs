@@ -31,7 +31,6 @@ mod windows;
 pub use calls::{AggregateClauses, OverCall};
 pub(crate) use calls::{Frame, FrameUnit, OverWindow, SortItem, SortOrder};
 pub(crate) use columns::check_unique;
-pub(crate) use foreign::rejected_join;
 pub(crate) use functions::{CreateFunction, FunctionCode};
 pub(crate) use groups::{UNITS, Window, WindowKind};
 pub(crate) use hashes::REMOVE_FIELD;
@@ -52,8 +51,6 @@ pub(crate) use tree::SelectItem;
 pub use tree::{ColumnDefinition, ColumnRole, Expr, ExprKind, Operator};
 pub(crate) use windows::SourceWindow;
 
-use levada_model::Needs;
-
 use self::lexer::{HashRule, TokenKind, tokens, tokens_by};
 use self::parser::Parser;
 use crate::error::{Span, SqlError};
@@ -66,32 +63,6 @@ pub struct StatementText {
     pub span: Span,
     /// How many `?` it has.
     pub parameters: usize,
-}
-
-/// Parses the texts of a document, and collects the features that their spellings need.
-pub(crate) struct PartParser<'a>(pub(crate) &'a mut Needs);
-
-impl PartParser<'_> {
-    pub(crate) fn expression(self, text: &str) -> Result<Expr, SqlError> {
-        Parser::whole(text, Parser::expression, self.0)
-    }
-
-    /// Parses comma-separated expressions. An empty string has none.
-    pub(crate) fn expressions(self, text: &str) -> Result<Vec<Expr>, SqlError> {
-        Parser::whole_list(text, Parser::expression, self.0)
-    }
-
-    pub(crate) fn select_list(self, text: &str) -> Result<Vec<SelectItem>, SqlError> {
-        Parser::whole_list(text, Parser::select_item, self.0)
-    }
-
-    pub(crate) fn columns(self, text: &str) -> Result<Vec<ColumnDefinition>, SqlError> {
-        columns::checked(Parser::whole_list(text, Parser::column, self.0)?)
-    }
-
-    pub(crate) fn sql_type(self, text: &str) -> Result<Type, SqlError> {
-        Parser::whole(text, Parser::sql_type, self.0)
-    }
 }
 
 /// Parses statements with `;` between them. A text of only comments has none. Each `#` starts a comment, as in all
@@ -109,21 +80,26 @@ pub(crate) fn parse_view(text: &str, start: u32) -> Result<CreateView, SqlError>
 }
 
 pub fn parse_expression(text: &str) -> Result<Expr, SqlError> {
-    PartParser(&mut Needs::default()).expression(text)
+    Parser::whole(text, Parser::expression)
+}
+
+/// Parses comma-separated expressions. An empty text has none.
+pub(crate) fn parse_expressions(text: &str) -> Result<Vec<Expr>, SqlError> {
+    Parser::whole_list(text, Parser::expression)
 }
 
 /// Parses what follows `SELECT`. An empty text has no items.
 pub(crate) fn parse_select_list(text: &str) -> Result<Vec<SelectItem>, SqlError> {
-    PartParser(&mut Needs::default()).select_list(text)
+    Parser::whole_list(text, Parser::select_item)
 }
 
 /// Parses the columns of a declaration, without their parentheses. An empty text has none.
 pub fn parse_columns(text: &str) -> Result<Vec<ColumnDefinition>, SqlError> {
-    PartParser(&mut Needs::default()).columns(text)
+    columns::checked(Parser::whole_list(text, Parser::column)?)
 }
 
 pub fn parse_type(text: &str) -> Result<Type, SqlError> {
-    PartParser(&mut Needs::default()).sql_type(text)
+    Parser::whole(text, Parser::sql_type)
 }
 
 /// Divides a client's text of any length at each `;` outside quotes and comments. It does not check the statements.

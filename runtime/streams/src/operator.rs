@@ -46,7 +46,6 @@ pub struct Operator {
     progress: Progress,
     before_run: Progress,
     closing: Option<Box<KeyQueue>>,
-    allows_entries: bool,
     skips_exceptions: bool,
     /// The records of the running call of [`process`](Self::process) that are left out, by their indexes.
     exceptions: BTreeMap<usize, ModuleCallError>,
@@ -101,7 +100,6 @@ impl Operator {
             before_run: progress.clone(),
             progress,
             closing: None,
-            allows_entries: phase == Phase::Collecting,
             skips_exceptions: false,
             exceptions: BTreeMap::new(),
             steps: BatchSize::default(),
@@ -127,12 +125,6 @@ impl Operator {
     /// its memory. The records of one offset are never divided, so they can exceed it.
     pub fn set_plan_rows_max(&mut self, rows: usize) {
         self.plan_rows_max = rows.max(1);
-    }
-
-    /// Lets the aggregator keep [entries](levada_extension::Entries). All that may read the changelog must know them.
-    /// A bounded operator always allows them.
-    pub fn allow_entries(&mut self) {
-        self.allows_entries = true;
     }
 
     /// Sets whether [`process`](Self::process) leaves out the records on which a script throws, and lists them in
@@ -404,8 +396,7 @@ impl Operator {
             self.progress.has_panes = false;
         }
         let is_copied = self.progress.has_panes || matches!(self.options.windows, Windows::Sliding { .. });
-        let has_had_sets = self.progress.sequence > 0;
-        (!is_copied && (self.allows_entries || has_had_sets)).then_some(aggregator)
+        (!is_copied).then_some(aggregator)
     }
 
     /// Makes and executes one plan, and returns the number of its steps too.

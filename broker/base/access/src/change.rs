@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use levada_model::limits::{GRANTS_MAX, PRINCIPAL_GROUPS_MAX, PRINCIPALS_MAX, STORAGE_QUOTAS_MAX, TOKENS_MAX};
-use levada_model::{CredentialId, Feature, Timestamp, TopicName};
+use levada_model::{CredentialId, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -64,14 +64,6 @@ pub enum AccessRefusal {
 }
 
 impl AccessChange {
-    /// Returns the feature that a node needs to read this change.
-    pub fn feature(&self) -> Feature {
-        match self {
-            Self::RememberLogin(..) | Self::ForgetLogins(_) => Feature::OwnerGroups,
-            _ => Feature::Logins,
-        }
-    }
-
     /// Whether the change stores a principal or a group, and so enables authentication.
     pub fn stores_subject(&self) -> bool {
         match self {

@@ -52,7 +52,7 @@ impl TicketKey {
         self.sign_parts(&claims_of(ticket))
     }
 
-    /// Like `sign`, but in the compressed form for many queries, which older nodes reject.
+    /// Like `sign`, but in the compressed form for many queries.
     pub fn sign_compressed(&self, mut ticket: Ticket) -> Secret {
         let rights = serde_json::to_vec(&ticket.login.ticket_rights.take()).expect("plain data has a JSON form");
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());

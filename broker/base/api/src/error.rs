@@ -110,6 +110,7 @@ codes! {
     TopicExists = "topic-exists", 409, final, "The topic already exists.";
     SubscriptionExists = "subscription-exists", 409, final, "The WebSocket already has a subscription with this id.";
     TooManySubscriptions = "too-many-subscriptions", 409, final, "The WebSocket has the maximum number of subscriptions.";
+    KeysWouldMove = "keys-would-move", 409, final, "A new number of partitions would move the keys of a compacted topic.";
     KeylessRecords = "keyless-records", 409, final, "The topic has records without keys, so it cannot be compacted.";
     NotCompacted = "not-compacted", 409, final, "The topic's cleanup.policy does not contain compact.";
     DamagedRecords = "damaged-records", 409, final, "Damaged records block the partition's compaction until an operator restores them or accepts the loss.";
@@ -143,7 +144,7 @@ codes! {
     SqlNameConflict = "sql-name-conflict", 409, final, "The name of the stream, table or function is taken, or a query still uses it.";
     IncompatibleSchema = "incompatible-schema", 409, final, "The schema is not compatible with the earlier versions of its subject.";
     NodeInUse = "node-in-use", 409, final, "The cluster still needs the node.";
-    RebalanceBlocked = "rebalance-blocked", 409, final, "A rebalance cannot start while a dead or draining node has replicas, or a node runs an older version.";
+    RebalanceBlocked = "rebalance-blocked", 409, final, "A rebalance cannot start while a dead or draining node has replicas.";
     LoginOff = "login-off", 409, final, "A node runs with authentication disabled (--auth=off), so principals cannot be stored.";
     StoreRequired = "store-required", 409, final, "A multi-node cluster needs --store-url for tiered storage, backups and Iceberg tables.";
     StoreUnused = "store-unused", 409, final, "The cluster has not used its object storage yet.";

@@ -14,7 +14,7 @@ pub struct Forecast {
 
 /// Whether a lag forecast is known. `known`: a null time means never. `measuring`: the reader or a producer has only
 /// just started, and `loss_in_ms` assumes that nothing more is read. `unavailable`: a node or object storage is not
-/// responding, a node runs an older version, or the reader has not committed and its start is not known.
+/// responding, or the reader has not committed and its start is not known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ForecastState {

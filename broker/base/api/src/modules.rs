@@ -87,7 +87,7 @@ pub struct Module {
     /// The trial (canary release) of the most recent activation; null if that activation had no trial.
     #[serde(default)]
     pub trial: Option<ModuleTrial>,
-    /// The CPU time limits for all of the module's versions; absent if the broker runs an older version.
+    /// The CPU time limits for all of the module's versions.
     #[serde(default)]
     pub time_limits: Option<ModuleTimeLimits>,
     /// Warnings about uses of the module that do not get the active version, or for which that version is unsuitable.

@@ -45,7 +45,7 @@ pub struct ClusterSample {
     pub topics: Vec<TopicSample>,
     /// The nodes that responded, ordered by id.
     pub nodes: Vec<NodeSample>,
-    /// The nodes that are missing from `nodes`, because they are down or slow, or because a node runs an older version.
+    /// The nodes that are missing from `nodes`, because they are down or slow.
     pub missing_nodes: Vec<u32>,
 }
 

@@ -51,6 +51,10 @@ pub struct AlterTopic {
     /// Names of settings to reset to their defaults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reset: Vec<String>,
+    /// Allows a new number of partitions for a compacted topic that has records. Its keys then move to other
+    /// partitions, so a deleted row can reappear.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_loss: bool,
 }
 
 /// A request to delete the records before given offsets.

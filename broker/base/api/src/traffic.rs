@@ -23,8 +23,7 @@ pub struct ReaderList {
     pub readers: Vec<Reader>,
     /// Number of readers that were left out of the list.
     pub omitted: u64,
-    /// The nodes whose WebSockets and event streams are missing from the list, because they are down or slow, or
-    /// because a node runs an older version.
+    /// The nodes whose WebSockets and event streams are missing from the list, because they are down or slow.
     #[serde(default)]
     pub missing_nodes: Vec<u32>,
 }

@@ -12,11 +12,10 @@ mod types;
 
 use std::collections::HashMap;
 
-use levada_model::{ConnectType, Feature};
-
 pub(crate) use compatibility::conflicts;
 pub(crate) use decoder::{decode, is_bytes};
 pub(crate) use encoder::{Source, encode};
+use levada_model::ConnectType;
 pub(crate) use parser::parse;
 pub(crate) use resolved::resolved;
 pub(crate) use shapes::{cells, shape, text_for};
@@ -35,6 +34,4 @@ pub(crate) struct Avro {
     pub(crate) size_bytes: usize,
     /// Warnings about parts of the text that are ignored, or that some libraries reject.
     pub(crate) warnings: Vec<String>,
-    /// The feature for syntax that nodes below feature level 15 reject, if the schema has such syntax.
-    pub(crate) newer_syntax: Option<Feature>,
 }

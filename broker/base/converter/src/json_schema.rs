@@ -13,7 +13,6 @@ mod graph;
 mod overlaps;
 mod parser;
 mod pattern;
-mod released;
 mod rules;
 mod shapes;
 mod steps;
@@ -21,12 +20,12 @@ mod validation;
 mod value;
 
 use levada_model::limits::DECODED_BYTES_MAX;
-use levada_model::{CompatibilityPolicy, Feature, json};
+use levada_model::{CompatibilityPolicy, json};
 
 pub use self::config::ConfigSchema;
 use self::graph::Graph;
 use self::parser::Purpose;
-use self::pattern::{Pattern, Uncheckable};
+use self::pattern::Pattern;
 use self::rules::SchemaRules;
 pub(crate) use self::shapes::text_for;
 use self::validation::Surplus;
@@ -42,8 +41,6 @@ pub(crate) struct JsonSchema {
     pub(crate) normal_form: Vec<u8>,
     graph: Graph,
     rules: SchemaRules,
-    /// Whether the rules apply. They do not for a version from below feature level 15 whose rules were never applied.
-    pub(crate) applies_rules: bool,
 }
 
 impl JsonSchema {
@@ -52,7 +49,7 @@ impl JsonSchema {
         let mut normal_form = Vec::new();
         value::write_normal_form(text.trim(), false, &mut normal_form);
         let rules = SchemaRules::compile(&graph, Pattern::compile);
-        Ok(Self { normal_form, graph, rules, applies_rules: true })
+        Ok(Self { normal_form, graph, rules })
     }
 
     pub(crate) fn size_bytes(&self) -> usize {
@@ -62,31 +59,6 @@ impl JsonSchema {
     /// A sentence for each rule that is not checked.
     pub(crate) fn warnings(&self) -> Vec<String> {
         self.rules.gaps.iter().chain(&self.graph.ignored).cloned().collect()
-    }
-
-    pub(crate) fn newer_syntax(&self) -> Option<Feature> {
-        self.graph.has_loose_definitions.then_some(Feature::LooseDefinitions)
-    }
-
-    pub(crate) fn ignore_unevaluated(&mut self) {
-        if self.graph.ignore_unevaluated() {
-            self.rules = SchemaRules::compile(&self.graph, Pattern::compile);
-        }
-    }
-
-    pub(crate) fn keep_released_rules(&mut self) {
-        self.graph.ignore_unevaluated();
-        if let Err(cause) = released::check(&self.graph) {
-            self.applies_rules = false;
-            self.rules.gaps = vec![format!(
-                "the broker checks only that a value is JSON, because the schema is from below feature level 15, and {cause}; \
-                 to turn its rules on, register a changed version, for example with a new description"
-            )];
-        } else {
-            self.rules = SchemaRules::compile(&self.graph, |text, bytes_max| {
-                Pattern::linear(text, bytes_max).ok_or(Uncheckable::TooLarge)
-            });
-        }
     }
 
     pub(crate) fn check(&self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
@@ -117,9 +89,6 @@ impl JsonSchema {
     }
 
     fn apply_rules(&self, json: &str, input: Input) -> Result<(), Mismatch> {
-        if !self.applies_rules {
-            return Ok(());
-        }
         let surplus = if input == Input::WithSurplus { Surplus::Ignored } else { Surplus::Checked };
         let steps_max = STEPS_PER_VALUE + STEPS_PER_BYTE * json.len();
         validation::apply(&self.graph, &self.rules, &value::read(json), surplus, steps_max)

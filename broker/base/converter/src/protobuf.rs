@@ -23,7 +23,7 @@ use std::panic::{UnwindSafe, catch_unwind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::SCHEMA_BYTES_MAX;
-use levada_model::{Feature, parse_base64, varint};
+use levada_model::{parse_base64, varint};
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorProto;
@@ -70,8 +70,8 @@ impl Protobuf {
         Ok(Self { types, resolved: own.encode_to_vec(), linked, normal_form: normal_form.into_bytes(), flaw })
     }
 
-    pub(crate) fn newer_syntax(&self) -> Option<Feature> {
-        self.linked.is_none().then_some(Feature::LooseProtobuf)
+    pub(crate) fn is_linked(&self) -> bool {
+        self.linked.is_some()
     }
 
     pub(crate) fn serialized(&self) -> Option<String> {

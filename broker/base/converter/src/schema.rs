@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use levada_model::limits::SCHEMA_BYTES_MAX;
-use levada_model::{CompatibilityPolicy, ConnectPlaces, Feature, SchemaType, Unmarked as _};
+use levada_model::{CompatibilityPolicy, ConnectPlaces, SchemaType, Unmarked as _};
 
 pub use self::encoding::Encoded;
 pub use self::spelling::{Difference, MovedMessages, SoughtSchema};
@@ -133,33 +133,10 @@ impl Schema {
         all.take(WARNINGS_MAX).map(printable).collect()
     }
 
-    /// The schema as nodes of feature level 15 apply it: they do not check `unevaluatedProperties` and
-    /// `unevaluatedItems`.
-    #[must_use]
-    pub fn without_unevaluated(mut self) -> Self {
-        if let Compiled::Json(json) = &mut self.compiled {
-            json.ignore_unevaluated();
-        }
-        self
-    }
-
-    /// The schema as nodes below feature level 15 apply it: a JSON Schema with one rule that they cannot check has no
-    /// rules.
-    #[must_use]
-    pub fn with_released_rules(mut self) -> Self {
-        if let Compiled::Json(json) = &mut self.compiled {
-            json.keep_released_rules();
-        }
-        self
-    }
-
-    /// The feature that a node needs to compile it.
-    pub fn newer_syntax(&self) -> Option<Feature> {
-        match &self.compiled {
-            Compiled::Avro(avro) => avro.newer_syntax,
-            Compiled::Protobuf(protobuf) => protobuf.newer_syntax(),
-            Compiled::Json(json) => json.newer_syntax(),
-        }
+    /// Whether [`serialized`](Self::serialized) loses nothing. Options without a definition have no place in a
+    /// descriptor.
+    pub fn has_exact_descriptor(&self) -> bool {
+        matches!(&self.compiled, Compiled::Protobuf(protobuf) if protobuf.is_linked())
     }
 
     /// Why a reader with this schema cannot read all records of `writer`; nothing if it can. Each reason names the

@@ -156,6 +156,9 @@ pub trait ModuleHost: Send + Sync {
         Err(ModuleLoadError::NoInterpreter)
     }
 
+    /// Whether the previous release cannot load a module that this host has compiled. Blocks.
+    fn needs_upgrade(&self, wasm: &[u8]) -> bool;
+
     /// Deletes the compiled forms of all other modules, which must not be compiled at the same time. Versions in use
     /// continue to work.
     fn keep_only(&self, known: &BTreeSet<ModuleDigest>);
@@ -182,13 +185,8 @@ pub trait ModuleVersion: Send + Sync {
     /// The module's description of itself.
     fn describe(&self) -> &ModuleDescription;
 
-    /// Whether it imports the interface `records`, which older nodes do not have.
+    /// Whether it imports the interface `records`.
     fn needs_records_interface(&self) -> bool {
-        false
-    }
-
-    /// Whether it imports types from outside the contract, which older nodes reject.
-    fn needs_type_imports(&self) -> bool {
         false
     }
 

@@ -22,7 +22,7 @@ pub use access::ticket::{TicketQuery, TicketRights, TicketSubject, TicketWrite};
 pub use cluster::cluster_error::{ClusterCause, ClusterError};
 pub use cluster::shared_map::{SharedEntries, SharedMap};
 pub use encoding::{base64_bytes, varint};
-pub use identifiers::feature::{FEATURE_LEVEL, Feature, FeatureLevel, Needs, OlderNode};
+pub use identifiers::feature::{FEATURE_LEVEL, FeatureLevel, OlderNode};
 pub use identifiers::ids::{
     BackupId, BackupIdError, ClusterId, DirectoryId, Incarnation, LeaderEpoch, LockId, NodeId, Offset, PartitionIndex,
     ProducerEpoch, ProducerId, QueueEpoch, RegistrationId, SchemaGuid, SchemaId, Sequence, StoreId, Tick, Timestamp,

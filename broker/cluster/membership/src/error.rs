@@ -83,6 +83,17 @@ pub enum NodeFailure {
     /// The node may not join or register, for example because its version is too old.
     #[error("the cluster rejects this node: {0}")]
     Rejected(String),
+    /// The cluster is older than the previous release, and one of its nodes still runs.
+    #[error(
+        "node {node} runs an older release, and the cluster has feature level {level}, from which this release cannot upgrade \
+         node by node; stop all nodes and start them all with this release, or upgrade to each release in turn"
+    )]
+    OlderRelease {
+        /// The first such node.
+        node: NodeId,
+        /// The level of the cluster.
+        level: u32,
+    },
     /// The node cannot read or write the metadata, or cannot open its logs.
     #[error("{0}")]
     Broken(String),

@@ -9,6 +9,7 @@ mod copies;
 mod founding;
 mod keys;
 mod lost;
+mod migration;
 mod standing;
 mod voters;
 
@@ -20,7 +21,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_metadata::Command;
-use levada_model::{ClusterId, CollectTree, DirectoryId, Feature, Incarnation, NodeId};
+use levada_model::{ClusterId, CollectTree, DirectoryId, Incarnation, NodeId};
 use levada_partition::LogDirectory;
 use levada_peers::PeerCall;
 use levada_threads::{WatchedValue, boxed, run_blocking};
@@ -141,9 +142,14 @@ impl Membership {
             self.set_waiting("the node opens its logs".to_owned());
             return self.wait_for_confirmation().await;
         }
+        let member = metadata.host.identity.lock().member;
+        if let Some((cluster, node)) = member {
+            // Before the node takes part in the quorum, so that its release can still start on this directory.
+            metadata.host.peers.set_identity(cluster, node);
+            self.refuse_older_nodes().await;
+        }
         while !self.succeeds(metadata.store_identity().await).await {}
         self.ensure_key().await;
-        let member = metadata.host.identity.lock().member;
         let (cluster, node) = match member {
             Some(member) => member,
             None => self.join().await,
@@ -154,7 +160,7 @@ impl Membership {
         metadata.start(cluster, node);
         self.check_new_address().await;
         self.set_waiting(metadata.no_quorum().to_string());
-        while !self.succeeds(metadata.register(kept).await).await {
+        while !(self.succeeds(self.migrate().await).await && self.succeeds(metadata.register(kept).await).await) {
             self.check_new_address().await;
         }
         tracing::info!(%cluster, %node, incarnation = %metadata.incarnation(), kept, "the node has registered");
@@ -183,7 +189,7 @@ impl Membership {
     }
 
     /// Returns the problem with this node's new address, if any. Also returns `None` if no node responds: their
-    /// addresses may have changed too, or they run an older version.
+    /// addresses may have changed too.
     async fn problem_of_new_address(&self) -> Option<String> {
         let image = self.metadata.image();
         let host = &self.metadata.host;
@@ -220,16 +226,14 @@ impl Membership {
         }
     }
 
-    /// Makes the metadata have the named listeners of this node, as soon as all nodes know the command.
+    /// Makes the metadata have the named listeners of this node.
     async fn publish_listeners(self: Arc<Self>) {
         // Only after the registration does the image have all commands of earlier starts.
         let Ok(()) = self.ready().await else { return };
         let metadata = &self.metadata;
         let node = self.metadata.node();
         let kafka = &metadata.host.options.kafka_listeners;
-        while metadata.image().nodes.get(node).is_some_and(|own| own.kafka_listeners != *kafka)
-            && self.wait_until(|| metadata.image().nodes.has(Feature::NamedListeners)).await
-        {
+        while metadata.image().nodes.get(node).is_some_and(|own| own.kafka_listeners != *kafka) {
             match metadata.propose(Command::SetListeners { node, kafka: kafka.clone() }).await {
                 Ok(_) | Err(MetadataError::Refused(_)) => return,
                 Err(_) => self.pause().await,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{FirstAdmins, Invitation};
+use levada_metadata::Image;
 use levada_model::{FEATURE_LEVEL, FeatureLevel};
 use levada_peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
 use levada_raft::QuorumOptions;
@@ -76,6 +77,16 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
+    /// The level of the previous release, which is the lowest at which the node runs.
+    pub(crate) fn lowest_level(&self) -> FeatureLevel {
+        FeatureLevel::new(self.feature_level - 1)
+    }
+
+    /// Whether the image has members, and one of them is below that level.
+    pub(crate) fn needs_migration(&self, image: &Image) -> bool {
+        image.nodes.members().any(|(_, member)| member.details.feature_level < self.lowest_level())
+    }
+
     pub(crate) fn details(&self) -> NodeDetails {
         NodeDetails {
             address: self.advertise.clone(),

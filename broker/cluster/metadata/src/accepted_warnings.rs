@@ -16,7 +16,7 @@ pub struct AcceptedWarnings {
     pub processors: BTreeMap<ProcessorName, AcceptedOfProcessor>,
     /// The warnings that the metadata store for a topic. The next occurrence removes its entry.
     pub of_topics: BTreeSet<(TopicName, WarningCode)>,
-    /// The log starts of the result's own topic that were above 0.
+    /// Unused. The format of the row requires it.
     pub log_starts: Vec<(PartitionIndex, Offset)>,
 }
 

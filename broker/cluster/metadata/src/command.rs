@@ -239,8 +239,7 @@ pub enum Command {
         /// The nodes to raise. One that has registered again since is skipped, because it may run another binary.
         nodes: Vec<(NodeId, Incarnation)>,
     },
-    /// Replaces the listeners of a node that have a name. A registration cannot have them, because older nodes must
-    /// read it.
+    /// Replaces the listeners of a node that have a name.
     SetListeners {
         node: NodeId,
         /// `HOST:PORT` for Kafka clients, by the name of the listener.
@@ -310,8 +309,7 @@ pub enum Command {
     /// Begins, continues or ends a rebalance.
     Rebalance(RebalanceChange),
     /// Applies a command that creates a topic or adds partitions, and spreads the replicas of that topic over the
-    /// nodes. Without it only the load of all topics counts. It is a command so that an older node stops, and does not
-    /// place them otherwise.
+    /// nodes. Without it only the load of all topics counts.
     Spread(Box<Command>),
     /// Registers or deletes schemas, or changes the settings of the registry.
     ChangeRegistry(RegistryChange),

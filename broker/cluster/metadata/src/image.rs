@@ -7,9 +7,9 @@ use std::sync::Arc;
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
 use levada_model::json::trees;
 use levada_model::{
-    CleanupPolicy, ClusterId, ConfigError, Feature, GroupName, InletName, MirrorName, ModuleDigest, ModuleName,
-    ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SharedMap,
-    Timestamp, TopicConfig, TopicId, TopicName, WireFormat, dead_letter,
+    CleanupPolicy, ClusterId, ConfigError, GroupName, InletName, MirrorName, ModuleDigest, ModuleName, ModuleWorld,
+    Offset, PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SharedMap, Timestamp,
+    TopicConfig, TopicId, TopicName, WireFormat, dead_letter,
 };
 use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use serde::{Deserialize, Serialize};
@@ -214,19 +214,13 @@ impl Image {
         self.nodes.0.len() <= 1
     }
 
-    /// Whether a topic that is created now [follows Confluent](TopicImage::follows_confluent).
-    pub fn new_topics_follow_confluent(&self) -> bool {
-        self.nodes.has(Feature::WireFormat)
-    }
-
     /// The format of a topic's records, also of one that a produce would create. Dead letters have the bytes of their
     /// source, so they have its format.
     pub fn wire_format_of(&self, topic: &TopicName) -> WireFormat {
         let source = topic.as_str().strip_suffix(dead_letter::SUFFIX).and_then(|source| TopicName::new(source).ok());
         match source.iter().chain([topic]).find_map(|name| self.topics.get(name)) {
             Some(found) => found.wire_format(),
-            None if self.new_topics_follow_confluent() => WireFormat::Confluent,
-            None => WireFormat::Legacy,
+            None => WireFormat::Confluent,
         }
     }
 

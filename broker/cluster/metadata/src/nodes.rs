@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_model::{
-    ClusterId, DirectoryId, Feature, FeatureLevel, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicName,
-    limits,
+    ClusterId, DirectoryId, FeatureLevel, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicName, limits,
 };
 use levada_replication::{Departure, FIRST_NODE, Membership, NodeDetails, NodeImage};
 use serde::{Deserialize, Serialize};
@@ -15,6 +14,9 @@ use crate::{Applied, Image, Refusal};
 
 /// The image of a recovered node can be old. It skips this many producer ids, which the lost nodes may have given out.
 const RECOVERY_PRODUCER_IDS: i64 = 1_000_000_000;
+
+/// Below this level, any stale copy ended the incarnation of its node. Replaying an older log must give the same image.
+const COPY_CHECKS_LEVEL: FeatureLevel = FeatureLevel::new(18);
 
 /// The request of a node to begin an incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,10 +81,7 @@ impl Image {
     pub fn recover(&mut self, node: NodeId, cluster_id: ClusterId) {
         self.cluster_id = cluster_id;
         self.next_producer_id.0 += RECOVERY_PRODUCER_IDS;
-        // Without the registry no schema was registered, and an older version can still open the result.
-        if self.nodes.has(Feature::Schemas) {
-            Arc::make_mut(&mut self.registry).skip_ids();
-        }
+        Arc::make_mut(&mut self.registry).skip_ids();
         for (id, image) in &mut Arc::make_mut(&mut self.nodes).0 {
             image.is_live = false;
             image.membership = if *id == node { Membership::Active } else { Membership::Removed };
@@ -127,7 +126,7 @@ impl Image {
             if is_forgotten || earlier.iter().any(|(number, other)| *number == incarnation && *other != id) {
                 // Only a copy that has taken the place of the node's directory shows that the node has lost records.
                 let has_replaced = !known.is_live && known.details.address == details.address;
-                if has_replaced || !self.nodes.has(Feature::CopyChecks) {
+                if has_replaced || self.nodes.feature_level() < COPY_CHECKS_LEVEL {
                     self.end_incarnation(node, Departure::OldCopy);
                 }
                 return Ok(Applied::OldCopy);
@@ -150,7 +149,7 @@ impl Image {
         for &(node, incarnation) in nodes {
             if let Ok(known) = self.member(node)
                 && known.incarnation == incarnation
-                && known.details.feature_level.number() < level.number()
+                && known.details.feature_level < level
             {
                 self.node_mut(node).details.feature_level = level;
             }

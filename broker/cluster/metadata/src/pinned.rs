@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use levada_model::json::read_tree;
-use levada_model::{Feature, ModuleName, ModuleRef, ProcessorName};
+use levada_model::{ModuleName, ModuleRef, ProcessorName};
 
 use crate::{Command, Image, OperatorKind, ProcessorSpec, StateImage};
 
@@ -18,22 +18,16 @@ pub struct OutdatedAggregate {
     pub module: ModuleName,
     /// The version that added its rows.
     pub version: u32,
-    /// False if it has followed the change, because an older node knows no pinned states.
-    pub is_pinned: bool,
 }
 
 impl fmt::Display for OutdatedAggregate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, module, version, is_pinned } = self;
-        if *is_pinned {
-            write!(
-                f,
-                "{name} keeps version {version} of {module}, because only that version can subtract its old rows"
-            )?;
-        } else {
-            write!(f, "{name} may become wrong, because it subtracts rows that version {version} of {module} added")?;
-        }
-        write!(f, ": run REBUILD {name} to compute all its rows with the new version")
+        let Self { name, module, version } = self;
+        write!(
+            f,
+            "{name} keeps version {version} of {module}, because only that version can subtract its old rows: run REBUILD \
+             {name} to compute all its rows with the new version"
+        )
     }
 }
 
@@ -68,28 +62,22 @@ impl Image {
 
     /// Makes a command that can select another version of a module pin the states of its aggregates first.
     pub fn with_pinned_states(&self, module: &ModuleName, command: Command) -> Command {
-        if self.nodes.has(Feature::PinnedAggregates) && self.states.values().any(|state| state.subtracts_with(module)) {
+        if self.states.values().any(|state| state.subtracts_with(module)) {
             Command::All(vec![Command::PinStates { module: module.clone() }, command])
         } else {
             command
         }
     }
 
-    /// Describes a processor that has rows of another version than its document selects. `before` is this image, or one
-    /// from before a change of the module. Only such an image shows the aggregates that were not pinned.
-    pub fn outdated_aggregate(&self, processor: &ProcessorName, before: &Self) -> Option<OutdatedAggregate> {
-        let state = self.states.get(processor)?;
-        let earlier = before.states.get(processor)?;
-        if earlier.is_empty || earlier.layout.change_log != state.layout.change_log {
-            return None;
-        }
+    /// Describes a processor that has rows of another version than its document selects.
+    pub fn outdated_aggregate(&self, processor: &ProcessorName) -> Option<OutdatedAggregate> {
+        let state = self.states.get(processor).filter(|state| !state.is_empty)?;
         let module = state.spec.subtracting_module()?;
-        let version = state.pinned_version.or_else(|| before.selected_version(earlier.spec.subtracting_module()?))?;
+        let version = state.pinned_version?;
         (self.selected_version(module)? != version).then(|| OutdatedAggregate {
             name: state.spec.sql.query.as_ref().map_or(processor, |query| query.name()).clone(),
             module: module.name.clone(),
             version,
-            is_pinned: state.pinned_version.is_some(),
         })
     }
 

@@ -136,8 +136,7 @@ pub enum ProcessorStep {
         /// The module's config as JSON.
         config: String,
     },
-    /// A module with rules from a topic. It is no field of `Transform`, because older nodes ignore unknown fields
-    /// there.
+    /// A module with rules from a topic.
     TransformWithRules {
         module: ModuleRef,
         /// The module's config as JSON. It has an empty field `rules`.
@@ -145,8 +144,7 @@ pub enum ProcessorStep {
         /// The topic with its rules.
         rules_topic: TopicName,
     },
-    /// A module with outputs, or with its own limit of records. Older nodes would ignore these fields in the other
-    /// variants.
+    /// A module with outputs, or with its own limit of records.
     TransformWithOutputs {
         /// The module to run.
         module: ModuleRef,
@@ -377,10 +375,5 @@ impl ProcessorStep {
     /// The outputs of its module, each after its name.
     pub fn outputs(&self) -> &[(String, TopicName)] {
         if let Self::TransformWithOutputs { outputs, .. } = self { outputs } else { &[] }
-    }
-
-    /// Whether only nodes with [`TransformOutputs`](levada_model::Feature::TransformOutputs) can read it.
-    pub fn has_output_settings(&self) -> bool {
-        matches!(self, Self::TransformWithOutputs { .. })
     }
 }

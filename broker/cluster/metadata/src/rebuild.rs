@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{Feature, Offset, PartitionIndex, Principal, ProcessorName, TopicId, TopicName};
+use levada_model::{Offset, PartitionIndex, Principal, ProcessorName, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::results::offset_in;
@@ -145,36 +145,6 @@ pub struct PublishedRows {
     /// The changes of the rows, if the result is a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<RowChanges>,
-}
-
-impl RebuildChange {
-    pub(crate) fn features(&self) -> Vec<Feature> {
-        let mut features = vec![Feature::Rebuilds];
-        match self {
-            Self::Begin { rebuild, shadows } => {
-                features.extend(rebuild.declarations.iter().flat_map(Command::features));
-                if rebuild.results.iter().any(|result| !result.dependent_updates.is_empty()) {
-                    features.push(Feature::RowStarts);
-                }
-                if rebuild.results.iter().any(|result| result.may_have_errors) {
-                    features.push(Feature::AcceptedErrors);
-                }
-                if shadows.iter().any(|shadow| shadow.processor.spec.sql.query.is_none()) {
-                    features.push(Feature::RebuiltProcessors);
-                }
-            }
-            Self::Finish { published, .. } => {
-                if published.values().any(|rows| !rows.row_starts.is_empty()) {
-                    features.push(Feature::SourceStarts);
-                }
-                if published.values().any(|rows| rows.changes.is_some()) {
-                    features.push(Feature::RebuiltRows);
-                }
-            }
-            Self::Report { .. } | Self::Fail(_) | Self::Forget | Self::Publish(_) | Self::Freeze => {}
-        }
-        features
-    }
 }
 
 impl Rebuild {

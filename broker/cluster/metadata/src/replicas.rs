@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{Feature, LeaderEpoch, NodeId};
+use levada_model::{LeaderEpoch, NodeId};
 use levada_replication::{Placement, RowChange, RowView};
 
 use crate::{Applied, Command, Image, PartitionImage, Refusal, Stage, TopicImage};
@@ -19,11 +19,10 @@ pub(crate) struct NewReplicas<'a> {
 }
 
 impl Image {
-    /// The command to propose instead of this one: its new partitions are [spread](Command::Spread), if all nodes know
-    /// that.
+    /// The command to propose instead of this one: its new partitions are [spread](Command::Spread).
     pub fn with_spread(&self, command: Command) -> Command {
         match command {
-            _ if self.was_always_alone() || !self.nodes.has(Feature::Rebalances) => command,
+            _ if self.was_always_alone() => command,
             Command::All(all) => Command::All(all.into_iter().map(|command| self.with_spread(command)).collect()),
             Command::Audited { entries, command } => {
                 Command::Audited { entries, command: Box::new(self.with_spread(*command)) }

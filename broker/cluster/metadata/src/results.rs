@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 use std::ops::AddAssign;
 use std::sync::Arc;
 
-use levada_model::{CollectTree, Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, WarningCode};
+use levada_model::{CollectTree, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, WarningCode};
 use serde::{Deserialize, Serialize};
 
 use crate::{AcceptedWarnings, Applied, Command, Image};
@@ -135,26 +135,6 @@ pub enum ResultUpdate {
     },
 }
 
-impl ResultUpdate {
-    /// The feature that a node needs to read this update.
-    pub fn feature(&self) -> Feature {
-        match self {
-            Self::Began(_) | Self::Add(Flaw::NewTopic) | Self::Remove(Flaw::NewTopic) => Feature::SourceStarts,
-            Self::Add(Flaw::CountedTwice) | Self::Remove(Flaw::CountedTwice) | Self::Redriven | Self::Repeated(_) => {
-                Feature::RedriveFlaws
-            }
-            Self::Add(Flaw::MirrorLookUps) | Self::Remove(Flaw::MirrorLookUps) => Feature::Mirrors,
-            Self::Add(Flaw::ReplacedSource)
-            | Self::Remove(Flaw::ReplacedSource)
-            | Self::Rewrite
-            | Self::OldRows
-            | Self::RowsFrom(_) => Feature::RowStarts,
-            Self::Accept(_) => Feature::AcceptedWarnings,
-            _ => Feature::ResultFlaws,
-        }
-    }
-}
-
 impl Command {
     /// This command and its updates of results, as one change.
     #[must_use]
@@ -277,16 +257,13 @@ impl Image {
     pub fn update_for_new_topic(&self, topic: &TopicName) -> Option<Command> {
         let update = ResultUpdate::Add(Flaw::NewTopic);
         let has_query = self.writers_of(topic).any(|writer| self.query_of(writer).is_some());
-        (has_query && self.nodes.has(update.feature())).then(|| Command::MarkResult { topic: topic.clone(), update })
+        has_query.then(|| Command::MarkResult { topic: topic.clone(), update })
     }
 
     /// The commands that go with the deletion of a topic. A query from before feature level 17 has not noted which
     /// topic it reads, so its rebuild could not tell a later topic of this name from it.
     pub fn updates_for_deleted_topic(&self, name: &TopicName) -> Vec<Command> {
         let Some(topic) = self.topics.get(name) else { return Vec::new() };
-        if !self.nodes.has(Feature::SourceStarts) {
-            return Vec::new();
-        }
         let start = SourceStart { topic: topic.id, offsets: Vec::new() };
         let update = ResultUpdate::Began(BTreeMap::from([(name.clone(), start)]));
         let readers = self.processors.iter().filter(|(stage, _)| {

@@ -1,10 +1,10 @@
 //! The serialized form of commands and their results: JSON with a format number. A form that this version does not know
 //! is an error and never skipped, since a node that skipped a command would have another image than all others.
 //!
-//! Each command has the oldest format that has all its features, so that the nodes of an older version can read it
-//! during an upgrade.
+//! A command has the format of the previous release unless it [needs the upgrade](Command::needs_upgrade), so that
+//! the nodes of that release can read it.
 
-use levada_model::{FEATURE_LEVEL, Feature};
+use levada_model::FEATURE_LEVEL;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -13,8 +13,9 @@ use crate::{Applied, Command, Refusal};
 
 /// Formats 1 and 2 were never stored or sent.
 const FIRST_FORMAT: u32 = 3;
-/// The newest format.
-const FORMAT: u32 = format_of_level(FEATURE_LEVEL);
+/// The format of this release. Since level 15, each release has added one format.
+const FORMAT: u32 = FEATURE_LEVEL + 1;
+const PREVIOUS_FORMAT: u32 = FORMAT - 1;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -59,7 +60,8 @@ struct FormatOnly {
 
 impl Command {
     pub fn to_bytes(&self) -> Vec<u8> {
-        serde_json::to_vec(&CommandForm { format: self.format(), command: self }).expect("plain data has a JSON form")
+        let format = if self.needs_upgrade() { FORMAT } else { PREVIOUS_FORMAT };
+        serde_json::to_vec(&CommandForm { format, command: self }).expect("plain data has a JSON form")
     }
 
     /// Reads the serialized form.
@@ -79,13 +81,6 @@ impl Command {
             _ => false,
         }
     }
-
-    fn format(&self) -> u32 {
-        if self.needs_upgrade() {
-            return FORMAT;
-        }
-        self.features().into_iter().map(format_of).fold(FIRST_FORMAT, u32::max)
-    }
 }
 
 /// The serialized form of a command's result.
@@ -94,7 +89,7 @@ pub fn encode_result(result: &Result<Applied, Refusal>) -> Vec<u8> {
         Ok(applied) => ResultKind::Applied(*applied),
         Err(refusal) => ResultKind::Refused(refusal.clone()),
     };
-    serde_json::to_vec(&ResultForm { format: FIRST_FORMAT, result }).expect("plain data has a JSON form")
+    serde_json::to_vec(&ResultForm { format: PREVIOUS_FORMAT, result }).expect("plain data has a JSON form")
 }
 
 /// Reads the serialized form of a command's result.
@@ -106,29 +101,6 @@ pub fn decode_result(bytes: &[u8]) -> Result<Result<Applied, Refusal>, Serialize
         ResultKind::Applied(applied) => Ok(applied),
         ResultKind::Refused(refusal) => Err(refusal),
     })
-}
-
-/// The first format that has a feature of a command. Up to level 14, a level had several formats.
-const fn format_of(feature: Feature) -> u32 {
-    match feature {
-        Feature::FinalLeaders => 4,
-        Feature::KeyAndTimeOptions => 5,
-        Feature::Logins | Feature::Audit => 6,
-        Feature::Sql => 7,
-        Feature::ObjectStore => 8,
-        Feature::Rebalances | Feature::NamedListeners => 9,
-        Feature::StoreHealth => 10,
-        Feature::TopicRestore => 11,
-        Feature::StatefulModules | Feature::SourceOptions | Feature::Trials => 12,
-        Feature::Relations => 13,
-        Feature::Schemas => 14,
-        Feature::Webhooks => 15,
-        later => format_of_level(later.level()),
-    }
-}
-
-const fn format_of_level(level: u32) -> u32 {
-    level + 1
 }
 
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SerializedError> {

@@ -4,10 +4,11 @@
 //! The metadata have fields only for what their own rules read. All else is JSON text in the form of the document,
 //! which the processors read.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_model::json::read_tree;
-use levada_model::{ProcessorName, RecordPart, SharedMap, TopicConfig, TopicName};
+use levada_model::{CollectTree, ProcessorName, RecordPart, SharedMap, TopicConfig, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::{Applied, Image, OperatorKind, ProcessorSpec, ProcessorStep};
@@ -181,11 +182,30 @@ impl Image {
     pub fn holds_table(&self, topic: &TopicName) -> bool {
         // The first test saves parsing most declarations.
         let texts = self.declarations.values().filter(|text| text.contains(topic.as_str()));
-        let mut declarations = texts.filter_map(|text| read_tree(text).ok());
+        let mut declarations = texts.filter_map(|text| read_tree(text.as_str()).ok());
         let mut readers = self.processors.values().filter(|processor| processor.spec.source(topic).is_some());
         self.topics.get(topic).is_some_and(|topic| topic.is_compacted())
             || declarations.any(|declared| declared["topic"] == topic.as_str() && declared["row"]["kind"] == "table")
             || readers.any(|reader| reader.spec.reads_as_table(topic))
+    }
+
+    /// The topics whose retention is suspended, because it would delete the rows of a table and nobody has chosen it.
+    /// `default_ms` is the retention that the node gives to new topics. Old windows are meant to expire.
+    pub fn topics_kept_for_tables(&self, default_ms: Option<i64>) -> BTreeSet<TopicId> {
+        let declarations = self.declarations.values().filter_map(|text| read_tree(text.as_str()).ok());
+        let declared = declarations
+            .filter(|declared| declared["row"]["kind"] == "table" && declared["row"]["windowed"] != true)
+            .filter_map(|declared| TopicName::new(declared["topic"].as_str()?).ok());
+        // A query reads only declared tables.
+        let specs = self.processors.values().map(|processor| &processor.spec).filter(|spec| spec.sql.query.is_none());
+        let read = specs.flat_map(|spec| {
+            spec.sources.iter().map(|source| source.topic.clone()).filter(move |topic| spec.reads_as_table(topic))
+        });
+        let topics = declared.chain(read).filter_map(|name| self.topics.get(&name));
+        topics
+            .filter(|topic| TopicConfig::has_default_retention(&topic.config, default_ms))
+            .map(|topic| topic.id)
+            .collect_tree()
     }
 
     /// The persistent queries, by name.
@@ -208,11 +228,6 @@ impl Image {
         let is_stage = |stage: &&ProcessorName| self.query_of(stage).is_some_and(|its| its.name() == query.name());
         query.stages.iter().filter(is_stage).cloned().collect()
     }
-}
-
-/// Whether the JSON text of a stream or table has the member `schemas`, as those in a format with schemas do.
-pub(crate) fn has_schemas(declaration: &str) -> bool {
-    declaration.contains(r#","schemas":{"#)
 }
 
 /// Stores or removes a declaration.

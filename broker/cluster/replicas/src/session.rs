@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::{ClusterError, Feature, NodeId, limits};
-use levada_partition::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, Partition, PartitionKey};
+use levada_model::{ClusterError, NodeId, limits};
+use levada_partition::{ChangedPartitions, FetchPosition, Fetcher, Partition, PartitionKey};
 use levada_replication::FetchVerdict;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -63,12 +63,7 @@ impl Replicas {
         let deadline = Instant::now() + Duration::from_millis(call.wait_ms_max.min(self.directory.timing().contact_ms));
         loop {
             self.wait_for_replies(&mut session, deadline).await;
-            let (mut replies, parts) = session.take_replies(&call).await;
-            for (_, reply) in &mut replies {
-                if let FetchReply::Batches(marks) = reply {
-                    marks.removal.take_if(|_| !self.metadata.image().nodes.has(Feature::Removals));
-                }
-            }
+            let (replies, parts) = session.take_replies(&call).await;
             if !replies.is_empty() || Instant::now() >= deadline {
                 self.sessions.put(&call, session);
                 return (Some(replies), parts);

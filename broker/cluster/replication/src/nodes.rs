@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::{DirectoryId, Feature, FeatureLevel, Incarnation, NodeId, OlderNode, RegistrationId};
+use levada_model::{DirectoryId, FeatureLevel, Incarnation, NodeId, OlderNode, RegistrationId};
 use serde::{Deserialize, Serialize};
 
 /// The node that founds a cluster. It has all partitions of a data directory from before there were clusters.
@@ -29,7 +29,7 @@ pub struct NodeImage {
     pub membership: Membership,
     /// What the node has reported about itself.
     pub details: NodeDetails,
-    /// `HOST:PORT` for the Kafka clients of each listener that has a name. Empty without [`Feature::NamedListeners`].
+    /// `HOST:PORT` for the Kafka clients of each listener that has a name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kafka_listeners: BTreeMap<String, String>,
 }
@@ -130,10 +130,7 @@ impl Nodes {
 
     /// The lowest feature level of all members, also of dead ones.
     pub fn feature_level(&self) -> FeatureLevel {
-        self.members()
-            .map(|(_, node)| node.details.feature_level)
-            .min_by_key(|level| level.number())
-            .unwrap_or_default()
+        self.members().map(|(_, node)| node.details.feature_level).min().unwrap_or_default()
     }
 
     /// Whether the cluster may use the features of this release. Until then, a node stores and sends only what the
@@ -149,22 +146,6 @@ impl Nodes {
     pub fn require_upgrade(&self, feature: &'static str) -> Result<(), OlderNode> {
         match self.members().find(|(_, node)| !node.details.feature_level.is_upgraded()) {
             Some((node, _)) => Err(OlderNode { node, feature: Some(feature) }),
-            None => Ok(()),
-        }
-    }
-
-    /// Whether the cluster may use a feature. Before its first node has joined, it has none.
-    pub fn has(&self, feature: Feature) -> bool {
-        self.feature_level().has(feature)
-    }
-
-    /// Checks that all members know a feature that a request needs.
-    ///
-    /// # Errors
-    /// When a member does not know the feature. The error names the first such member.
-    pub fn require(&self, feature: Feature) -> Result<(), OlderNode> {
-        match self.members().find(|(_, node)| !node.details.feature_level.has(feature)) {
-            Some((node, _)) => Err(OlderNode { node, feature: Some(feature.wording()) }),
             None => Ok(()),
         }
     }

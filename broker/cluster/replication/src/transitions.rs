@@ -2,7 +2,7 @@
 //!
 //! Every change ends in `finish`, which also elects a leader if there is none. So a failover is a single command.
 
-use levada_model::{Feature, Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+use levada_model::{FeatureLevel, Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::faults::PlantedFault;
@@ -10,6 +10,8 @@ use crate::row::{EpochStart, PartitionImage, RowView};
 
 /// The image of a recovered node can be old. Its epochs rise by this much, to pass all that it has missed.
 const RECOVERY_EPOCHS: i32 = 1_000;
+/// Below this level, an unclean election did not note its epoch. Replaying an older log must give the same image.
+const REUSED_OFFSETS_LEVEL: FeatureLevel = FeatureLevel::new(15);
 
 /// One entry of a command that changes many rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,15 +185,13 @@ impl RowView<'_> {
     /// The cluster is founded again from one node, which leads with whatever it has.
     pub fn recover(&self, node: NodeId) -> PartitionImage {
         let leader_epoch = LeaderEpoch(self.row.leader_epoch.0 + RECOVERY_EPOCHS);
-        // Webhooks may have sent ids. Keeping them unique is worth a result that only this version opens.
-        let has_ids = self.nodes.0.values().any(|node| node.details.feature_level.has(Feature::Webhooks));
         PartitionImage {
             stage: self.row.stage,
             start_at: self.row.start_at,
             version: self.row.version + 1,
             leader_epoch,
             unclean: Some(leader_epoch),
-            reused_from: self.row.reused_from.or(has_ids.then_some(leader_epoch)),
+            reused_from: self.row.reused_from.or(Some(leader_epoch)),
             leader: Some(node),
             replicas: vec![node],
             isr: vec![node],
@@ -266,7 +266,7 @@ impl RowView<'_> {
         }
         self.make_leader(next, node);
         next.unclean = Some(next.leader_epoch);
-        if self.nodes.has(Feature::ReusedOffsets) {
+        if self.nodes.feature_level() >= REUSED_OFFSETS_LEVEL {
             next.reused_from.get_or_insert(next.leader_epoch);
         }
         next.last = None;

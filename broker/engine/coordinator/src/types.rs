@@ -80,10 +80,6 @@ pub trait TopicsView {
     fn assignor_version(&self, _vote: &str) -> Option<u32> {
         None
     }
-    /// Whether all nodes let a module assign the partitions of a classic group.
-    fn has_classic_assignors(&self) -> bool {
-        false
-    }
 }
 
 /// A topic and its readable partitions, in order.

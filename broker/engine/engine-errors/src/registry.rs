@@ -2,7 +2,7 @@
 
 use levada_membership::MetadataError;
 use levada_metadata::{Refusal, RegistryRefusal};
-use levada_model::{ClusterError, Compatibility, Denied, OlderNode, SchemaId, ShareUsed, Subject};
+use levada_model::{ClusterError, Compatibility, Denied, SchemaId, ShareUsed, Subject};
 use levada_partition::FenceError;
 use thiserror::Error;
 
@@ -41,9 +41,6 @@ pub enum RegistryError {
     /// An import could meet the schemas that the subject, or the registry, has.
     #[error("the mode IMPORT is for a subject or a registry without schemas; add force=true to import beside them")]
     NotEmpty,
-    /// A node does not know a feature of the request.
-    #[error(transparent)]
-    OlderNode(#[from] OlderNode),
     /// The metadata cannot be written.
     #[error("{0}")]
     Fenced(FenceError),

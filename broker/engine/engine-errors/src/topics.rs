@@ -55,6 +55,12 @@ pub enum TopicError {
         /// The offset of the partition's first such record.
         offset: Offset,
     },
+    /// A compacted topic with records would get another number of partitions.
+    #[error(
+        "topic {0} is compacted, and another number of partitions would move its keys, so that deleted rows can reappear; \
+         copy its records to a new topic, or confirm with `levada topic alter --yes` (accept_loss in the HTTP API)"
+    )]
+    KeysWouldMove(TopicName),
     /// The topic's `cleanup.policy` does not compact.
     #[error("the cleanup.policy of topic {0} does not compact it")]
     NotCompacted(TopicName),

@@ -223,8 +223,7 @@ impl Engine {
         self.disk_of(self.node_id())
     }
 
-    /// The disk of any node, as it was last reported to this one. None for a node that is silent, and for all others
-    /// while one node has an older version.
+    /// The disk of any node, as it was last reported to this one. None for a node that is silent.
     pub fn disk_of(&self, node: NodeId) -> Option<DiskReport> {
         self.parts.context.disks.report_of(node)
     }

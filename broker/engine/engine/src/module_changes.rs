@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_converter::module_config::ConfigSchema;
 use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     ModuleDescription, ModuleDigest, ModuleLoadError, ModuleTimeLimits, ModuleVersion, ModuleWork, ModuleWorld, Script,
@@ -24,7 +23,7 @@ use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal};
 use levada_model::json::read_tree;
 use levada_model::limits::{MODULE_TIME_LIMIT_MS, MODULES_MAX};
-use levada_model::{Feature, ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
+use levada_model::{ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
 use levada_module_registry::{ModuleSource, config_error};
 use levada_node_context::{ANSWER_WAIT_MAX, CatchUp, Context};
 use levada_running_coordinators::{AssignorVote, Groups};
@@ -154,7 +153,6 @@ impl ModuleChanges {
         check_time_limit("record_ms", record_ms, max.record_ms)?;
         check_time_limit("start_ms", start_ms, max.start_ms)?;
         if record_ms.or(start_ms).is_some() {
-            self.context.metadata.image().nodes.require(Feature::ModuleTimeLimits)?;
             self.propose(&who, Command::LimitModule { name: name.clone(), record_ms, start_ms }, |_| true).await?;
             self.announce().await;
         }
@@ -211,22 +209,12 @@ impl ModuleChanges {
         let digest = version.describe().digest;
         let new = version_image(version.describe(), &wasm, self.context.directory.now())?;
         let image = self.context.metadata.image();
-        // An older node cannot read metadata with this world.
-        if new.worlds.contains(&ModuleWorld::Stateful) {
-            image.nodes.require(Feature::StatefulModules)?;
-        }
-        if version.needs_records_interface() {
-            image.nodes.require(Feature::ModuleRecords)?;
-        }
-        if version.needs_type_imports() {
-            image.nodes.require(Feature::TypeImports)?;
-        }
-        // The host has already compiled this schema within its limits.
-        if let Err(older_node) = image.nodes.require(Feature::BacktrackingConfigs)
-            && let Some(schema) = version.describe().config_schema.clone()
-            && run_blocking(move || ConfigSchema::parse(&schema).is_ok_and(|schema| schema.needs_backtracking())).await
-        {
-            return Err(older_node.into());
+        if let Err(older_node) = image.nodes.require_upgrade("a WebAssembly proposal or type import of this module") {
+            let host = self.context.modules.host()?.clone();
+            let bytes = wasm.clone();
+            if run_blocking(move || host.needs_upgrade(&bytes)).await {
+                return Err(older_node.into());
+            }
         }
         // Before the metadata name it, so that it is not loaded again.
         self.context.modules.add_loaded(digest, version.clone());
@@ -252,14 +240,13 @@ impl ModuleChanges {
     /// Makes a change. Returns when all nodes that answer use it.
     async fn change(&self, mut change: Change) -> Result<ModuleInfo, ModuleError> {
         loop {
-            let before = self.context.metadata.image();
             match self.try_change(&mut change).await {
                 Ok(None) => {}
                 Ok(Some(image)) => {
                     self.announce().await;
                     let name = &change.name;
                     let module = image.modules.get(name).ok_or_else(|| ModuleError::NotFound(name.clone()))?;
-                    let mut warnings = warnings::of_aggregates(&image, &before, name);
+                    let mut warnings = warnings::of_aggregates(&image, name);
                     if let Some(active) = &change.active {
                         warnings.extend(warnings::of_partitioners(&image, name, active.describe()));
                     }
@@ -420,7 +407,7 @@ impl ModuleChanges {
             trial: module.trial.as_ref().map(|trial| TrialInfo::new(trial, self.context.directory.now())),
             time_limits: self.context.modules.time_limits(module),
             time_limits_max: self.context.modules.time_limits_max(),
-            warnings: warnings::of_aggregates(&image, &image, name),
+            warnings: warnings::of_aggregates(&image, name),
         }
     }
 

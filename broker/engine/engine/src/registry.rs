@@ -13,8 +13,7 @@ use levada_converter::{InvalidSchema, Schema};
 use levada_engine_errors::RegistryError;
 use levada_metadata::{Image, RegistryChange, RegistryImage, RegistryRefusal, SchemaImage};
 use levada_model::{
-    Denied, Feature, OlderNode, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType,
-    Subject, limits,
+    Denied, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType, Subject, limits,
 };
 use levada_node_context::Context;
 use levada_schema_registry::{Candidate, NewSchema, Purpose, SchemaRequest};
@@ -39,10 +38,8 @@ pub(crate) async fn plan_import(
         return Ok(stored.clone());
     }
     let registry = image.registry.clone();
-    let is_revised = is_revised(image, new.kind);
-    let (schema, newer_syntax) = compile(who, move || new.import(&registry, is_revised)).await?;
-    require_all(image, newer_syntax)?;
-    Ok(with_todays_rules(image, SchemaImage { guid: guid.unwrap_or(schema.guid), ..schema }))
+    let schema = compile(who, move || new.import(&registry)).await?;
+    Ok(with_todays_rules(SchemaImage { guid: guid.unwrap_or(schema.guid), ..schema }))
 }
 
 /// The size of a text does not say how long the work takes, because of its references.
@@ -63,18 +60,10 @@ pub(crate) fn with_numbers(registry: &RegistryImage, mut new: NewSchema) -> Resu
     Ok(new)
 }
 
-fn require_all(image: &Image, features: impl IntoIterator<Item = Feature>) -> Result<(), OlderNode> {
-    features.into_iter().try_for_each(|feature| image.nodes.require(feature))
-}
-
-/// A new schema gets the rules that all nodes apply, and keeps them after an upgrade.
-fn with_todays_rules(image: &Image, schema: SchemaImage) -> Arc<SchemaImage> {
-    let checks_unevaluated = schema.kind == SchemaType::Json && image.nodes.has(Feature::UnevaluatedKeywords);
-    Arc::new(SchemaImage { is_revised: is_revised(image, schema.kind), checks_unevaluated, ..schema })
-}
-
-fn is_revised(image: &Image, kind: SchemaType) -> bool {
-    kind != SchemaType::Avro && image.nodes.has(Feature::RevisedSchemas)
+/// Marks a new schema as one that this release has stored. Equal schemas must have equal marks on all nodes.
+fn with_todays_rules(schema: SchemaImage) -> Arc<SchemaImage> {
+    let is_revised = schema.kind != SchemaType::Avro;
+    Arc::new(SchemaImage { is_revised, checks_unevaluated: schema.kind == SchemaType::Json, ..schema })
 }
 
 /// The subjects of the registry at this node: their permissions, and the checks of their schemas.
@@ -276,10 +265,8 @@ impl<'a> Subjects<'a> {
         if versions_of(registry, subject, true).next().is_none() && !image.topics.contains_key(&subject.topic()) {
             self.authorize_subject(who, Operation::Create, subject)?;
         }
-        image.nodes.require(Feature::Schemas)?;
         let (candidate, conflicts) = self.compare(who, registry, subject, request, None).await?;
-        require_all(image, candidate.schema.newer_syntax())?;
-        let schema = with_todays_rules(image, candidate.image);
+        let schema = with_todays_rules(candidate.image);
         let change = RegistryChange::Register { subject: subject.clone(), schema };
         registry.check_mode(&change)?;
         if conflicts.is_empty() {

@@ -211,7 +211,7 @@ impl TopicChanges {
         self.context.add_default_settings(&name, &mut set);
         let config = self.context.check_settings(None, &set)?;
         let id = TopicId(random_id());
-        let follows_confluent = !name.is_internal() && self.context.metadata.image().new_topics_follow_confluent();
+        let follows_confluent = !name.is_internal();
         let create =
             Command::CreateTopic { name: name.clone(), id, partitions, config: set, follows_confluent, assignments };
         let create = create.with_result_updates(self.context.metadata.image().update_for_new_topic(&name));
@@ -282,6 +282,7 @@ impl TopicChanges {
         name: &TopicName,
         change: &AlterTopic,
     ) -> Result<Arc<Topic>, TopicError> {
+        self.check_partition_count(name, change).await?;
         let checked_ends = self.check_keys(name, change).await?;
         loop {
             let checked = self.check_altered_modules(who, name, change).await?;
@@ -335,7 +336,7 @@ impl TopicChanges {
             id: TopicId(random_id()),
             partitions,
             config,
-            follows_confluent: self.context.metadata.image().new_topics_follow_confluent(),
+            follows_confluent: true,
             assignments: Vec::new(),
         })
     }
@@ -351,8 +352,26 @@ impl TopicChanges {
         let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
         changed(&self.context, &topic.state(), change)?;
         self.check_altered_modules(who, name, change).await?;
+        self.check_partition_count(name, change).await?;
         self.check_keys(name, change).await?;
         self.check_command(&alter_command(name, change))
+    }
+
+    /// Compaction works within one partition, so a tombstone in the new partition of a key leaves its old row.
+    async fn check_partition_count(&self, name: &TopicName, change: &AlterTopic) -> Result<(), TopicError> {
+        let Some(topic) = self.context.catalog.get(name).filter(|_| !change.may_move_keys) else { return Ok(()) };
+        let state = topic.state_full();
+        if change.partitions.is_none_or(|count| count == state.active_count)
+            || !changed(&self.context, &state, change)?.cleanup.compact
+        {
+            return Ok(());
+        }
+        // Another refusal is more useful.
+        self.check_command(&alter_command(name, change))?;
+        let partitions = inspect(&self.context, topic).await.partitions;
+        let is_empty =
+            |its: &PartitionDescription| its.unavailable.is_none() && its.log_start_offset == its.high_watermark;
+        if partitions.iter().all(is_empty) { Ok(()) } else { Err(TopicError::KeysWouldMove(name.clone())) }
     }
 
     fn check_command(&self, command: &Command) -> Result<(), TopicError> {

@@ -262,15 +262,10 @@ impl Modules {
         copy
     }
 
-    /// The copy that a module has used, if it is loaded. An older node asks without a name, and gets the copy with the
-    /// most calls.
-    pub fn loaded_copy(&self, name: Option<&ModuleName>, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+    /// The copy that a module has used, if it is loaded.
+    pub fn loaded_copy(&self, name: &ModuleName, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
         let slot = self.versions.lock().get(&digest)?.clone();
-        let copies = slot.copies.lock();
-        match name {
-            Some(name) => copies.get(name).cloned(),
-            None => copies.values().max_by_key(|copy| copy.stats().calls).cloned(),
-        }
+        slot.copies.lock().get(name).cloned()
     }
 
     /// The host, or [`ModuleError::NoHost`] if this broker runs no modules.

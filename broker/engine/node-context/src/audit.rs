@@ -8,7 +8,7 @@ use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChan
 use levada_metadata::{
     Command, Image, MirrorChange, RebalanceChange, RebuildChange, RegistryChange, ResultUpdate, Rollback, StoreChange,
 };
-use levada_model::{Compatibility, CredentialId, Feature, Principal, RegistryMode, TableConfig};
+use levada_model::{Compatibility, CredentialId, Principal, RegistryMode, TableConfig};
 use levada_replication::{ReplicaChange, RowChange};
 
 use crate::context::Context;
@@ -21,7 +21,7 @@ impl Context {
         let image = self.metadata.image();
         let turns_login_on =
             matches!(&command, Command::ChangeAccess(all) if all.iter().any(AccessChange::stores_subject));
-        let is_audited = (self.access.needs_login() || turns_login_on) && image.nodes.has(Feature::Audit);
+        let is_audited = self.access.needs_login() || turns_login_on;
         let is_routine = *who == Principal::broker() && !matches!(command, Command::RollBackModule { .. });
         if !is_audited || is_routine {
             return command;
@@ -30,8 +30,7 @@ impl Context {
         let now = self.access.now();
         let entries =
             actions.into_iter().map(|(action, resource)| Arc::new(AuditEntry::new(who, action, resource, now)));
-        let has_owners = image.nodes.has(Feature::WorkOwners);
-        let command = if has_owners { with_table_owner(who, command) } else { command };
+        let command = with_table_owner(who, command);
         Command::Audited { entries: entries.collect(), command: Box::new(command) }
     }
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use levada_membership::{Metadata, MetadataError};
 use levada_metadata::{Applied, Command};
-use levada_model::{ClusterError, Feature, ProducerEpoch, ProducerId};
+use levada_model::{ClusterError, ProducerEpoch, ProducerId};
 use tokio::sync::Mutex;
 
 /// Ids taken at once: each block costs a write of the metadata, and what is left of it at a stop is never used.
@@ -51,8 +51,7 @@ impl ProducerIds {
 
     /// Works like [`give`](Self::give), for a producer that never increases its epoch.
     pub async fn give_with_fixed_epoch(&self) -> Result<ProducerId, MetadataError> {
-        let is_known = self.metadata.image().nodes.has(Feature::FixedProducerEpochs);
-        self.next().await.map(|number| ProducerId(if is_known { number | FIXED_EPOCH_BIT } else { number }))
+        self.next().await.map(|number| ProducerId(number | FIXED_EPOCH_BIT))
     }
 
     /// Assigns an id to the transactions of a transactional id.

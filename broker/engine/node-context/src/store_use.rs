@@ -7,7 +7,7 @@ use std::sync::Arc;
 use levada_engine_errors::TopicError;
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Refusal, StoreChange, StoreImage};
-use levada_model::{ConfigKey, Feature, StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
+use levada_model::{StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
 use levada_object_store::StoreRoot;
 use levada_threads::{boxed, random_id};
 use serde_json::Value;
@@ -26,7 +26,7 @@ impl Context {
         if let Some(ms) = self.default_retention_ms {
             set.entry(TopicConfig::RETENTION.to_owned()).or_insert(ms.into());
         }
-        if self.has_store_url() && self.metadata.image().nodes.has(Feature::ObjectStore) {
+        if self.has_store_url() {
             set.entry(TierConfig::ENABLE.to_owned()).or_insert(true.into());
         }
     }
@@ -38,21 +38,6 @@ impl Context {
         new: &BTreeMap<String, Value>,
     ) -> Result<TopicConfig, TopicError> {
         let config = TopicConfig::check_change(old, new)?;
-        let nodes = &self.metadata.image().nodes;
-        if let Some((name, _)) = new.iter().find(|(name, value)| ConfigKey::needs_store_level(name, value)) {
-            nodes
-                .require(Feature::ObjectStore)
-                .map_err(|older| TopicError::StoreRequired(format!("{name}: {older}")))?;
-        }
-        for feature in new.keys().filter_map(|name| ConfigKey::feature_of(name)) {
-            nodes.require(feature)?;
-        }
-        if let Err(older) = nodes.require(Feature::TableColumnForms)
-            && TableConfig::needs_forms_level(old, new)
-        {
-            let message = format!("iceberg.schema: {older}, or give each property one \"type\"");
-            return Err(TopicError::StoreRequired(message));
-        }
         let turned_on = if config.tier.is_some() && !old.is_some_and(TierConfig::is_on) {
             TierConfig::ENABLE
         } else if config.table.is_some() && !old.is_some_and(TableConfig::is_on) {
@@ -94,7 +79,6 @@ impl Context {
         self.metadata.catch_up().await.map_err(|error| error.to_string())?;
         let image = self.metadata.image();
         if image.store.is_none() {
-            image.nodes.require(Feature::ObjectStore).map_err(|older| older.to_string())?;
             if !self.has_shared_store() {
                 return Err(format!("node {} has no --store-url; {SHARE_STORE}", self.node()));
             }
@@ -128,7 +112,7 @@ impl Context {
     }
 
     /// Whether all nodes can reach the store of this one.
-    fn has_shared_store(&self) -> bool {
+    pub fn has_shared_store(&self) -> bool {
         self.has_store_url() || (self.store.is_some() && self.is_alone())
     }
 

@@ -24,7 +24,7 @@ use super::counting::{is_dense, unpacking_bytes, without_aborted};
 /// How long a node waits for the outline of a leader, before it reads the records itself.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
 
-/// Asks for an outline. Needs `Feature::Queues`.
+/// Asks for an outline.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ReadOutline {
     pub partition: TopicPartition,
@@ -36,8 +36,7 @@ pub struct ReadOutline {
     pub spans_max: usize,
     /// What the outline says about the records.
     pub form: OutlineForm,
-    /// The owner of the work. Nodes without `Feature::WorkOwners` neither send nor read it.
-    #[serde(default = "Principal::broker")]
+    /// The owner of the work.
     pub owner: Principal,
 }
 

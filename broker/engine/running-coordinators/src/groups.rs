@@ -35,7 +35,7 @@ use tokio::sync::Semaphore;
 use crate::shards::{CoordinatorHandle, Route, ShardSet, TopicCreator};
 
 use activity::Ranking;
-pub use activity::{GroupActivity, GroupSelection, GroupTopic, ReadGroupActivity};
+pub use activity::{GroupActivity, GroupSelection, GroupTopic};
 pub use assignors::{AssignorVote, UnknownAssignor};
 pub use coordinator::LastFetches;
 pub(crate) use coordinator::NEWS_WAIT;

@@ -19,7 +19,7 @@ use levada_access_control::PermitPoolsByKey;
 use levada_api::RefusedReceipt;
 use levada_coordinator::{QueueRefusal, QueueScope, QueueView};
 use levada_engine_errors::{GroupError, QueueError};
-use levada_model::{Denied, Feature, GroupName, LockId, Operation, Principal, Resource, TopicName};
+use levada_model::{Denied, GroupName, LockId, Operation, Principal, Resource, TopicName};
 use levada_node_context::Context;
 use levada_reads::RecentBatches;
 use levada_threads::{boxed, random_id};
@@ -54,15 +54,10 @@ impl Queues {
         self.groups.shards().kind().own_workers.add(queue, worker);
     }
 
-    /// Whether all nodes know queues.
-    fn are_enabled(&self) -> bool {
-        self.context.metadata.image().nodes.has(Feature::Queues)
-    }
-
     /// The coordinator of an existing queue.
     #[boxed]
     pub async fn route(&self, queue: &GroupName) -> Result<Route<GroupKind>, QueueError> {
-        self.check_enabled().await?;
+        self.check_open()?;
         let route = self.groups.shards().route(queue.as_str()).await.map_err(GroupError::from)?;
         route.ok_or_else(|| QueueError::NotFound(queue.clone()))
     }
@@ -70,7 +65,7 @@ impl Queues {
     /// The coordinator of a name that may become a queue.
     async fn ensure_route(&self, queue: &GroupName) -> Result<Route<GroupKind>, QueueError> {
         refuse_internal(queue)?;
-        self.check_enabled().await?;
+        self.check_open()?;
         Ok(self.groups.shards().ensure_route(queue.as_str()).await.map_err(GroupError::from)?)
     }
 
@@ -109,15 +104,8 @@ impl Queues {
         self.context.authorize_topics(who, Operation::Read, topics_of(view))
     }
 
-    async fn check_enabled(&self) -> Result<(), QueueError> {
-        if self.context.is_closing() {
-            return Err(GroupError::Closing.into());
-        }
-        if !self.are_enabled() {
-            // The last older node may have been upgraded just now.
-            self.context.catch_up().await?;
-        }
-        Ok(self.context.metadata.image().nodes.require(Feature::Queues)?)
+    fn check_open(&self) -> Result<(), GroupError> {
+        if self.context.is_closing() { Err(GroupError::Closing) } else { Ok(()) }
     }
 }
 

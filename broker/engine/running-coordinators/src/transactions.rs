@@ -170,7 +170,7 @@ impl Transactions {
         added
     }
 
-    /// The transactional id of a transaction. Nodes of earlier versions cannot be asked for it.
+    /// The transactional id of a transaction.
     #[boxed]
     pub async fn id_of(&self, transaction: TransactionHandle) -> Result<TransactionalId, TransactionError> {
         self.coordinator_of(transaction).await?.id_of_producer(transaction.producer_id).await

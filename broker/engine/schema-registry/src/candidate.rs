@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_converter::{InvalidSchema, Numbering, Reference, Schema, Strictness, guid};
 use levada_metadata::{RegistryImage, SchemaImage};
 use levada_model::limits::{REFERENCE_NAME_BYTES_MAX, SCHEMA_BYTES_MAX};
-use levada_model::{Feature, ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, cancellation_point_now};
+use levada_model::{ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, cancellation_point_now};
 
 use crate::schemas::Schemas;
 
@@ -47,31 +47,26 @@ impl NewSchema {
         SchemaRequest { schema: self, normalize }
     }
 
-    /// What an import stores, and what the schema has that nodes below feature level 15 cannot compile. The text stays
-    /// as it is, even if it does not compile: the clients of the old registry still need its id.
+    /// What an import stores. The text stays as it is, even if it does not compile: the clients
+    /// of the old registry still need its id.
     ///
     /// # Errors
     /// If the text is empty or too large, or a referenced version is missing.
-    pub fn import(
-        &self,
-        registry: &RegistryImage,
-        is_revised: bool,
-    ) -> Result<(SchemaImage, Option<Feature>), InvalidSchema> {
+    pub fn import(&self, registry: &RegistryImage) -> Result<SchemaImage, InvalidSchema> {
         self.used(registry)?;
         let compiled = self.parse_as_sent(registry, Strictness::Stored).and_then(|sent| {
             if sent.schema.was_descriptor() {
                 return self.respell(registry, sent, Numbering::Descriptor);
             }
-            let numbering = if is_revised { Numbering::Text } else { Numbering::Descriptor };
             let as_sent = sent.image.clone();
-            let Candidate { image, schema } = self.respell(registry, sent, numbering)?;
+            let Candidate { image, schema } = self.respell(registry, sent, Numbering::Text)?;
             Ok(Candidate { image: SchemaImage { digest: image.digest, ..as_sent }, schema })
         });
         match compiled {
-            Ok(Candidate { image, schema }) => Ok((image, schema.newer_syntax())),
+            Ok(candidate) => Ok(candidate.image),
             Err(error) if self.text.len() > SCHEMA_BYTES_MAX || self.text.trim().is_empty() => Err(error),
             // No normal form begins with this byte.
-            Err(_) => Ok((self.image(self.text.clone(), &[b"\0", self.text.as_bytes()].concat()), None)),
+            Err(_) => Ok(self.image(self.text.clone(), &[b"\0", self.text.as_bytes()].concat())),
         }
     }
 

@@ -69,13 +69,7 @@ impl Schemas {
             &references.collect::<Vec<_>>(),
             Strictness::Stored,
         )?;
-        let schema = Arc::new(if source.checks_unevaluated {
-            schema
-        } else if source.is_revised {
-            schema.without_unevaluated()
-        } else {
-            schema.with_released_rules()
-        });
+        let schema = Arc::new(schema);
         self.cache.lock().insert(id, source.clone(), schema.clone());
         Ok(schema)
     }

@@ -32,15 +32,8 @@ struct Columns<'a> {
 
 impl Schemas {
     /// Adds the top-level fields of all [versions](value_versions) to the columns of `iceberg.schema`. The first type
-    /// of a name decides. It may compile many schemas. For an older node, Connect's logical types get the columns of
-    /// their stored form.
-    pub fn table_columns(
-        &self,
-        registry: &RegistryImage,
-        topic: &TopicName,
-        setting: &TableSchema,
-        has_older_node: bool,
-    ) -> TableColumns {
+    /// of a name decides. It may compile many schemas.
+    pub fn table_columns(&self, registry: &RegistryImage, topic: &TopicName, setting: &TableSchema) -> TableColumns {
         let all = setting.columns().to_vec();
         let by_lowercase =
             all.iter().zip(0..).map(|(column, index)| (column.name.to_lowercase(), index)).collect_tree();
@@ -48,7 +41,7 @@ impl Schemas {
         let mut warnings = Vec::new();
         for id in value_versions(registry, topic) {
             let shape = self.compiled(registry, id).map(|schema| schema.connect_shape(Message::default()));
-            let causes = match shape.map(|shape| if has_older_node { shape.into_stored() } else { shape }) {
+            let causes = match shape {
                 Ok(Shape::Struct(fields)) => {
                     fields.iter().filter_map(|(name, shape)| columns.add(name, shape)).collect()
                 }

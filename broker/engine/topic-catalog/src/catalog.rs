@@ -11,7 +11,7 @@ use arc_swap::{ArcSwap, Guard};
 use levada_coordinator::{TopicInfo, TopicsView, split_vote};
 use levada_membership::Metadata;
 use levada_metadata::PartitionImage;
-use levada_model::{Feature, ModuleRef, Offset, PartitionIndex, SharedMap, TopicId, TopicName};
+use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicId, TopicName};
 use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
@@ -167,11 +167,7 @@ impl TopicsView for Catalog {
         let module = ModuleRef::in_setting(split_vote(vote).0)?;
         let image = self.routes.metadata.image();
         let active = image.modules.get(&module.name)?.active;
-        (module.version.is_none() && image.nodes.has(Feature::AssignorVersions)).then_some(active)
-    }
-
-    fn has_classic_assignors(&self) -> bool {
-        self.routes.metadata.image().nodes.has(Feature::ClassicAssignors)
+        module.version.is_none().then_some(active)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use levada_engine_errors::{ColdReadError, FetchError, QueryError};
 use levada_log::{AbortedBatches, ReadError};
-use levada_model::{Feature, LeaderEpoch, Offset, Principal, Timestamp, limits};
+use levada_model::{LeaderEpoch, Offset, Principal, Timestamp, limits};
 use levada_object_store::{Entry, StoreError};
 use levada_partition::Isolation;
 use levada_threads::boxed;
@@ -33,7 +33,7 @@ impl PartitionHandle {
         bound: Offset,
         isolation: Isolation,
     ) -> Result<Option<(Offset, Timestamp)>, QueryError> {
-        let owner = self.routes.metadata.image().nodes.has(Feature::WorkOwners).then(|| who.without_login());
+        let owner = who.without_login();
         let (answer, cold_end) = self.ask(LogQuery::OffsetForTime(time, bound, isolation, owner)).await?.split();
         if let Some(end) = cold_end.map(|end| end.min(bound))
             && let Some(Objects { tier, manifest, start, .. }) = self.objects_below(end).await?

@@ -12,7 +12,7 @@ use std::time::Duration;
 use levada_engine_errors::{ClusterCause, ClusterError, ColdReadError};
 use levada_log::Removal;
 use levada_metadata::PartitionImage;
-use levada_model::{Backoff, Feature, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicConfig, TopicId, limits};
+use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicConfig, TopicId, limits};
 use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
 use levada_replication::{TierFacts, TopicRules};
 use levada_threads::Opaque;
@@ -335,16 +335,8 @@ impl PartitionHandle {
     /// What compaction has removed from the replicas that this node has read or asked. A read updates it.
     pub fn removal(&self) -> Removal {
         let view = self.view.read();
-        let Marks { removal, dropped_end, .. } = view.reported;
-        if let Some(replica) = view.current() {
-            return replica.removal().union(removal);
-        }
-        drop(view);
-        if self.routes.metadata.image().nodes.has(Feature::Removals) {
-            return removal;
-        }
-        // Until then, other nodes report only the end of their dropped tombstones and markers.
-        removal.union(Removal { end: dropped_end, tombstones_end: dropped_end, ..Removal::default() })
+        let reported = view.reported.removal;
+        view.current().map_or(reported, |replica| replica.removal().union(reported))
     }
 
     /// Offsets between a reader's position and its bound, without removed ones.

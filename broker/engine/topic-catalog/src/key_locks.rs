@@ -42,7 +42,7 @@ pub struct KeyLock {
     borrowed: Option<(NodeId, Uuid)>,
 }
 
-/// Takes or ends a lock at the node that keeps its queue. It needs `Feature::Updates`.
+/// Takes or ends a lock at the node that keeps its queue.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyLockCall {

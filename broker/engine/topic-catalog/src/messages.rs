@@ -7,8 +7,7 @@ use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{
     AbortedTransaction, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, Removal, SequenceCheck,
 };
-use levada_metadata::Image;
-use levada_model::{Feature, LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicId};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicId};
 use levada_partition::{
     Acks, AppendResults, Conflicts, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable, Repeat,
 };
@@ -46,15 +45,10 @@ pub(crate) struct Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Marks {
     pub(crate) log_start: Offset,
-    /// Nodes below feature level 8 do not report it.
-    #[serde(default)]
     pub(crate) local_start: Offset,
     pub(crate) last_stable: Offset,
     pub(crate) high_watermark: Offset,
-    /// Nodes below feature level 8 do not report it.
-    #[serde(default)]
     pub(crate) dropped_end: Offset,
-    /// Nodes report it from feature level 18 on.
     #[serde(default, skip_serializing_if = "Removal::is_empty")]
     pub(crate) removal: Removal,
     pub(crate) size_bytes: u64,
@@ -83,7 +77,7 @@ pub(crate) enum Query {
     Marks,
     /// Answered when all that the leader has accepted is committed.
     Committed,
-    /// Runs [`LogQuery::FindRepeats`] at a final leader. It needs feature level 2.
+    /// Runs [`LogQuery::FindRepeats`] at a final leader.
     FinalRepeats(Vec<AppendNumbers>),
     /// Answered with the log start when the replica has removed the records before this offset.
     StartsAt(Offset),
@@ -95,13 +89,8 @@ pub(crate) enum Query {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LogQuery {
-    /// A search by time. It names the owner of the search if the cluster has `Feature::WorkOwners`.
-    OffsetForTime(
-        Timestamp,
-        Offset,
-        Isolation,
-        #[serde(default, skip_serializing_if = "Option::is_none")] Option<Principal>,
-    ),
+    /// A search by time. It names the owner of the search.
+    OffsetForTime(Timestamp, Offset, Isolation, Principal),
     OffsetOfLast {
         count: u64,
         end: Offset,
@@ -135,7 +124,7 @@ pub(crate) enum Answer {
     Repeats(Vec<Repeat>),
     Producers(Vec<ProducerState>),
     Truncated(Result<Offset, PartitionError>),
-    /// The answer of a log that begins at this offset, after records that only the store has. From feature level 8 on.
+    /// The answer of a log that begins at this offset, after records that only the store has.
     Local(Offset, Box<Answer>),
 }
 
@@ -144,7 +133,6 @@ pub(crate) enum Answer {
 pub(crate) struct AppendOptions {
     check: SequenceCheck,
     expected_offset: Option<Offset>,
-    /// Another value than the default needs `Feature::Updates`.
     #[serde(default, skip_serializing_if = "Conflicts::is_all")]
     conflicts: Conflicts,
     keyless: bool,
@@ -289,12 +277,6 @@ impl Marks {
             size_bytes: replica.size_bytes(),
             unavailable: replica.check_available().err(),
         }
-    }
-
-    /// Returns the marks of a replica as this node reports them to another node.
-    pub(crate) fn to_report(replica: &Partition, image: &Image) -> Self {
-        let marks = Self::of(replica);
-        if image.nodes.has(Feature::Removals) { marks } else { Self { removal: Removal::default(), ..marks } }
     }
 
     pub(crate) fn empty_at(start: Offset) -> Self {

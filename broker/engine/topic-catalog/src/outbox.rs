@@ -10,9 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine_errors::{ClusterCause, ClusterError};
 use levada_log::{BatchBuf, SequenceCheck};
-use levada_model::{
-    Feature, LeaderEpoch, MemoryBudget, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, limits,
-};
+use levada_model::{LeaderEpoch, MemoryBudget, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, limits};
 use levada_partition::{AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend};
 use levada_threads::boxed;
 use tokio::sync::oneshot;
@@ -119,8 +117,7 @@ impl PartitionHandle {
         build: impl FnOnce(Option<(ProducerId, ProducerEpoch, Sequence)>) -> NewAppend,
     ) -> Result<AcceptedAppend, PartitionError> {
         let is_replicated = self.view.read().is_replicated();
-        let is_numbered = is_replicated && self.routes.metadata.image().nodes.has(Feature::NodeProducers);
-        let producer = is_numbered.then(|| self.outbox.lock().idle_producers.take());
+        let producer = is_replicated.then(|| self.outbox.lock().idle_producers.take());
         self.accept(build(producer.as_ref().map(NodeProducer::numbers)), Admission::Active, producer)
     }
 

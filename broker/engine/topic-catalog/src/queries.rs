@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{AppendNumbers, Batch, BatchHeader, ProducerState, ReadChunk, ReadError};
-use levada_model::{Feature, LeaderEpoch, NodeId, Offset, limits};
+use levada_model::{LeaderEpoch, NodeId, Offset, limits};
 use levada_partition::{Isolation, MappedBatches, Partition, PartitionError, Repeat};
 use levada_threads::boxed;
 use tokio::sync::Notify;
@@ -218,8 +218,7 @@ impl PartitionHandle {
         if depth == SearchDepth::Queued {
             drop(self.ask_leader(&Query::Committed, QUERY_WAIT).await?);
         }
-        let needs_final_leader =
-            depth != SearchDepth::Committed && self.routes.metadata.image().nodes.has(Feature::FinalLeaders);
+        let needs_final_leader = depth != SearchDepth::Committed;
         let answer = if needs_final_leader {
             let answered = self.ask_leader(&Query::FinalRepeats(numbers), QUERY_WAIT).await;
             answered.map_err(QueryError::from).and_then(|(answer, _)| answer)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{Batch, ReadChunk};
-use levada_model::{LeaderEpoch, Offset, Principal, limits};
+use levada_model::{LeaderEpoch, Offset, limits};
 use levada_partition::{AppendResults, Isolation, Partition, PartitionError};
 use levada_peers::{PeerCall, PeerRequest};
 use levada_threads::{CpuWork, boxed, run_blocking, run_for};
@@ -154,7 +154,7 @@ impl PartitionHandle {
             Query::Marks => Ok(Answer::Nothing),
             Query::Log(query) => self.query_log(replica.clone(), query).await,
         };
-        Ok((Reply { marks: Marks::to_report(&replica, &self.routes.metadata.image()), answer }, read_parts))
+        Ok((Reply { marks: Marks::of(&replica), answer }, read_parts))
     }
 
     /// Stores the appends of another node in their order.
@@ -205,7 +205,7 @@ impl PartitionHandle {
             LogQuery::TruncateFront(before) => Ok(Box::pin(self.truncate_replica(replica, before)).await?),
             // It unpacks a batch, which may be much larger than its stored bytes.
             LogQuery::OffsetForTime(.., ref owner) => {
-                let who = owner.clone().unwrap_or_else(Principal::broker);
+                let who = owner.clone();
                 run_for(&who, CpuWork::Unpack, usize::MAX, move || this.search_log(&replica, &query)).await
             }
             _ if query.searches_all() => run_blocking(move || this.search_log(&replica, &query)).await,

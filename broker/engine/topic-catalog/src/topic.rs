@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use levada_extension::{ModuleCallError, Murmur2, Partitioner, Transform};
-use levada_metadata::{Image, TopicImage};
+use levada_metadata::TopicImage;
 use levada_model::{ModuleRef, PartitionIndex, TopicConfig, TopicId, TopicModule, TopicName};
 use levada_module_registry::{Emits, Extension, FromModule};
 use levada_partition::{Counter, NextReport, Partition, WaitingReaders};
@@ -202,12 +202,12 @@ fn extension<E: FromModule + ?Sized>(named: &TopicModule) -> Extension<E> {
 
 impl TopicState {
     /// A topic as producing to it would create it, to check a request against before that is done.
-    pub fn to_be(partitions: u32, cluster: &Image) -> Self {
+    pub fn to_be(partitions: u32) -> Self {
         let image = TopicImage {
             id: TopicId(Uuid::nil()),
             version: 0,
             config: BTreeMap::new(),
-            follows_confluent: cluster.new_topics_follow_confluent(),
+            follows_confluent: true,
             has_page_writes: false,
             partitions: Vec::new(),
         };

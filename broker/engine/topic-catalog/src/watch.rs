@@ -162,7 +162,7 @@ impl Catalog {
             let replica = self.find(*target)?.leading()?;
             let now = [replica.log_start(), replica.last_stable_offset(), replica.high_watermark()];
             let has_moved = known.is_none_or(|known| now.iter().zip(&known).any(|(now, known)| now > known));
-            has_moved.then(|| (index, Marks::to_report(&replica, &self.routes.metadata.image())))
+            has_moved.then(|| (index, Marks::of(&replica)))
         });
         MovedMarks(moved.collect())
     }

@@ -120,7 +120,8 @@ pub(crate) async fn run(
             // The backup is made, also if this call fails.
             let without_tier = client.store().await.map(|store| store.topics_without_tier).unwrap_or_default();
             printer.result(&backup, backup_text(&backup, &without_tier))?;
-            return Ok(if backup.bad_objects.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            let is_whole = backup.bad_objects.is_empty() && backup.behind.is_empty();
+            return Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         StoreCommand::Verify(command) => return verify::run(command, &connection.client().await?, printer).await,
         StoreCommand::Backups(store) => return list_backups(&store, connection, printer).await,

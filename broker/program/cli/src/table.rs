@@ -98,7 +98,7 @@ async fn enable(command: Enable, client: &Client, printer: &mut Printer) -> anyh
         confirmation.ask_text(text).await?;
     }
     config.extend(schema.map(|schema| ("iceberg.schema".to_owned(), Some(schema))));
-    let topic = client.alter_topic(&name, &AlterTopic { partitions: None, config, reset: Vec::new() }, None).await?;
+    let topic = client.alter_topic(&name, &AlterTopic { config, ..AlterTopic::default() }, None).await?;
     note_dropped_columns(&before, &topic);
     let columns = match columns_of(&topic).columns() {
         [] => "it has no columns of its own; the column record_value has each value".to_owned(),

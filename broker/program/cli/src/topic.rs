@@ -106,7 +106,8 @@ pub(crate) struct Alter {
     /// Name of the topic.
     name: String,
     /// The new number of partitions, which can be higher or lower. New records of a key can then go to another
-    /// partition. Surplus partitions accept no more records, and are deleted once they are empty.
+    /// partition. Surplus partitions accept no more records, and are deleted once they are empty. For a compacted topic
+    /// with records, you must confirm the change.
     #[arg(long, short)]
     partitions: Option<u32>,
     /// A setting to change. Durations and sizes can have a unit, such as `7d` or `64MiB`. Can be repeated.
@@ -211,7 +212,8 @@ pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Pri
 async fn alter(command: Alter, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let Alter { name, partitions, config, reset, confirmation } = command;
     let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect();
-    let change = AlterTopic { partitions, config, reset };
+    let accept_loss = partitions.is_some() && (confirmation.yes || confirmation.asks());
+    let change = AlterTopic { partitions, config, reset, accept_loss };
     let before = client.topic(&name).await?;
     confirmation.ask(alteration_question(client, &before, &change)).await?;
     let after = client.alter_topic(&name, &change, None).await?;

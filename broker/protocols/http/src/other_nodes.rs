@@ -8,7 +8,7 @@ use std::time::Duration;
 use levada_api::{InletDelivery, InletHealth, Reader, RejectedWrites, RunningQuery};
 use levada_engine::{PeerCall, PeerMessage, PeerRejection};
 use levada_model::limits::READERS_LISTED_MAX;
-use levada_model::{Feature, InletName, Principal, TopicId, TopicName};
+use levada_model::{InletName, Principal, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
@@ -94,15 +94,10 @@ impl PeerCall for ReadForgottenIds {
 }
 
 /// All other members of the cluster by id, each with its answer, if it has given one.
-/// While a node lacks the feature of the call, no node is asked.
-pub(crate) async fn ask_others<C: PeerCall>(
-    backend: &Backend,
-    call: &C,
-    feature: Feature,
-) -> Vec<(u32, Option<C::Response>)> {
+pub(crate) async fn ask_others<C: PeerCall>(backend: &Backend, call: &C) -> Vec<(u32, Option<C::Response>)> {
     let engine = backend.processors.engine();
     let nodes = engine.image().nodes.clone();
-    let mut answers = if nodes.has(feature) { engine.ask_others(call, ANSWER_WAIT).await } else { Vec::new() };
+    let mut answers = engine.ask_others(call, ANSWER_WAIT).await;
     let others = nodes.members().filter(|(node, _)| *node != engine.node()).map(|(node, _)| {
         let index = answers.iter().position(|(asked, _)| *asked == node);
         (node.0, index.and_then(|index| answers.swap_remove(index).1.ok()))

@@ -98,7 +98,7 @@ impl From<TopicError> for Failure {
             TopicError::Denied(denied) => access::denied_code(denied),
             TopicError::NotFound(_) | TopicError::NoPartition { .. } => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             TopicError::Exists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
-            TopicError::Mirrored(_) => ErrorCode::POLICY_VIOLATION,
+            TopicError::Mirrored(_) | TopicError::KeysWouldMove(_) => ErrorCode::POLICY_VIOLATION,
             TopicError::Reserved(_) | TopicError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
             TopicError::Config(_)
             | TopicError::Module { .. }

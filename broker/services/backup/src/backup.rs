@@ -12,13 +12,12 @@ use levada_engine::{EngineHandle, UploadTarget};
 use levada_log::Removal;
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
-use levada_model::{
-    BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId, TopicName, ordered,
-};
+use levada_model::{BackupId, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId, TopicName, ordered};
 use levada_object_store::{Store, names};
 use levada_threads::{boxed, join_all};
 
 use crate::check::Depth;
+use crate::coverage::tier_user_topics;
 use crate::cut::OpenCut;
 use crate::error::BackupError;
 use crate::fit::Fit;
@@ -79,6 +78,10 @@ pub(crate) async fn back_up(
     let groups = engine.saved_groups().await?;
     let time = engine.latest_time();
     engine.catch_up().await?;
+    // The default store is on the node's own disk, so only a backup that someone asks for copies all topics to it.
+    if *who != Principal::broker() || engine.store().is_some_and(|store| store.has_url) {
+        tier_user_topics(engine).await?;
+    }
     let mut positions = Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups, cut: None, removals: None };
     let (cut, unreached) = upload(engine, &mut positions, wait).await;
     let added = add_backup(engine, who, &store).await;
@@ -89,9 +92,7 @@ pub(crate) async fn back_up(
     if let Some(cut) = cut {
         cut.finish(engine, Arc::make_mut(&mut image), &mut positions).await;
     }
-    if image.nodes.has(Feature::Removals) {
-        positions.removals = Some(read_removals(engine, &image).await);
-    }
+    positions.removals = Some(read_removals(engine, &image).await);
     Arc::make_mut(&mut image).abandon_rebuilds();
     put_modules(engine, &store, &image, &health.known()).await?;
 
@@ -136,8 +137,7 @@ async fn upload(
 }
 
 fn needs_cut(image: &Image) -> bool {
-    let has_processors = !image.processors.is_empty() || !image.states.is_empty();
-    has_processors && image.nodes.has(Feature::StateInBackups)
+    !image.processors.is_empty() || !image.states.is_empty()
 }
 
 /// Lists the partitions that are behind, by their ids in the positions, and by their names in the result.

@@ -12,12 +12,13 @@ use std::time::Duration;
 use futures_util::future::join;
 use levada_coordinator::SavedGroup;
 use levada_engine::{ANSWER_WAIT_MAX, BackupStep, EngineHandle, HeldProcessors, UploadTarget};
-use levada_metadata::{Command, Image, StateLayout, TopicImage};
-use levada_model::{CollectTree, GroupName, NodeId, Principal, ProcessorName, TierConfig};
+use levada_metadata::{Image, StateLayout, TopicImage};
+use levada_model::{CollectTree, GroupName, NodeId, ProcessorName};
 use levada_threads::{boxed, join_all, random_id};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::coverage::set_internal_tiers;
 use crate::format::{Cut, Positions, SavedRange};
 
 /// How long the tasks wait for the positions, and then for the saved ranges.
@@ -180,29 +181,4 @@ async fn read_positions(engine: &EngineHandle, name: &ProcessorName) -> Option<S
     let mut group = SavedGroup::new(GroupName::of_processor(name));
     group.offsets.extend(timeout(READ_WAIT_MAX, engine.positions(&group.name)).await.ok()?.ok()?);
     Some(group)
-}
-
-/// Gives the internal topics of processors a tier. With the default store they have one only while a topic of a user
-/// has, so that they alone keep no other node from joining.
-async fn set_internal_tiers(engine: &EngineHandle) {
-    let image = engine.image();
-    let is_wanted = engine.store().is_some_and(|store| store.has_url)
-        || image.topics.iter().any(|(name, topic)| !name.is_internal() && image.has_tier(topic.id));
-    let mut names: Vec<_> = image.states.keys().flat_map(StateLayout::topic_names).collect();
-    names.retain(|name| image.topics.get(name).is_some_and(|topic| image.has_tier(topic.id) != is_wanted));
-    if names.is_empty() {
-        return;
-    }
-    let mut config = BTreeMap::new();
-    config.insert(TierConfig::ENABLE.to_owned(), is_wanted.then_some(true.into()));
-    let changes = names.into_iter().map(|name| Command::AlterTopic {
-        name,
-        if_version: None,
-        partitions: None,
-        config: config.clone(),
-        assignments: Vec::new(),
-    });
-    if let Err(error) = engine.propose_if(&Principal::broker(), Command::All(changes.collect()), &|_| true).await {
-        tracing::warn!(%error, "this backup lacks the state of new processors");
-    }
 }

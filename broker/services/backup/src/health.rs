@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::EngineHandle;
 use levada_metadata::{Command, HealthChange, Image, StoreChange, StoreHealth};
-use levada_model::{CollectTree, Feature, Principal, StoreId, TopicId};
+use levada_model::{CollectTree, Principal, TopicId};
 use levada_object_store::names::{self, Name};
 use levada_object_store::{Sighting, Store};
 use levada_threads::boxed;
-use parking_lot::Mutex;
 
 use crate::check::{Check, Depth, Findings};
 use crate::error::BackupError;
@@ -19,24 +18,18 @@ use crate::error::BackupError;
 /// The health of a cluster's store, as one node reads and changes it.
 pub(crate) struct Health {
     pub(crate) engine: EngineHandle,
-    /// What this node has found while the metadata could not have it.
-    local: Mutex<Option<(StoreId, StoreHealth)>>,
     /// Locked while sightings are checked.
     following: tokio::sync::Mutex<()>,
 }
 
 impl Health {
     pub(crate) fn new(engine: EngineHandle) -> Self {
-        Self { engine, local: Mutex::default(), following: ().into() }
+        Self { engine, following: ().into() }
     }
 
     /// What is known now.
     pub(crate) fn known(&self) -> StoreHealth {
-        let Some(own) = self.engine.image().store.clone() else { return StoreHealth::default() };
-        match &*self.local.lock() {
-            Some((id, health)) if *id == own.id && own.health.is_empty() => health.clone(),
-            _ => own.health.clone(),
-        }
+        self.engine.image().store.as_ref().map(|store| store.health.clone()).unwrap_or_default()
     }
 
     /// Checks all that the cluster and its newest backup need, and notes the result.
@@ -101,13 +94,8 @@ impl Health {
         for bad in after.bad.iter().filter(|bad| !before.is_bad(bad.key())) {
             tracing::error!(object = %bad, "object storage is incomplete; run `levada store verify --repair`");
         }
-        if !self.engine.image().nodes.has(Feature::StoreHealth) {
-            *self.local.lock() = Some((store.id(), after));
-            return Ok(());
-        }
         let change = StoreChange::ChangeHealth { store: store.id(), change };
         self.engine.propose(&Principal::broker(), Command::ChangeStore(change)).await?;
-        *self.local.lock() = None;
         Ok(())
     }
 

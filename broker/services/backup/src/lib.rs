@@ -15,6 +15,7 @@ mod reach;
 
 // Who may change it, and the changes.
 mod backup;
+mod coverage;
 mod cut;
 mod health;
 mod owner;

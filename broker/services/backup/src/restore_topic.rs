@@ -16,7 +16,7 @@ use std::time::Duration;
 use levada_api::RestoredTopic;
 use levada_engine::{EngineHandle, RestoredLogs, TopicError};
 use levada_metadata::{Command, Image, ObjectKind, RestoredTopicSpec, StoreChange, TopicImage};
-use levada_model::{CollectTree, Denied, Feature, Operation, Principal, Resource, TopicId, TopicName};
+use levada_model::{CollectTree, Denied, Operation, Principal, Resource, TopicId, TopicName};
 use levada_object_store::Store;
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
@@ -164,7 +164,6 @@ async fn check_request(engine: &EngineHandle, request: &RestoreTopic) -> Result<
     }
     engine.catch_up().await.map_err(BackupError::from)?;
     let image = engine.image();
-    image.nodes.require(Feature::TopicRestore)?;
     let store = store_of(engine, &image).ok_or(BackupError::Unused)?;
     if image.topics.contains_key(&request.name) {
         return Err(RestoreTopicError::NameTaken(request.name.clone()));

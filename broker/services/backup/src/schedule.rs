@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use levada_engine::EngineHandle;
 use levada_metadata::{HealthChange, Image};
-use levada_model::{Feature, Principal};
+use levada_model::Principal;
 use levada_object_store::{STORE_BACKOFF, Store};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -168,10 +168,7 @@ async fn wait_for_duty(engine: &EngineHandle) -> bool {
     engine
         .wait_for_image(|image| {
             let is_taken_over = image.store.as_ref().is_some_and(|store| store.is_taken_over);
-            engine.is_controller()
-                && uses_store(engine, image)
-                && !is_taken_over
-                && image.nodes.has(Feature::ObjectStore)
+            engine.is_controller() && uses_store(engine, image) && !is_taken_over
         })
         .await;
     !engine.is_closing()

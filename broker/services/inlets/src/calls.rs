@@ -6,14 +6,11 @@ use levada_access::Secret;
 use levada_api::{Inlet, InletDecoder, PutInlet, SecretText};
 use levada_metadata::{Command, Image, InletImage, InletLogin};
 use levada_model::limits::{INLET_DOCUMENT_BYTES_MAX, INLET_OLD_SECRET_MS_DEFAULT, INLETS_MAX};
-use levada_model::{
-    Feature, InletName, ModuleRef, Operation, Principal, Resource, ShareUse, Timestamp, TopicName, check_share,
-};
+use levada_model::{InletName, ModuleRef, Operation, Principal, Resource, ShareUse, Timestamp, TopicName, check_share};
 use levada_threads::boxed;
 
 use crate::decoder::Decoder;
 use crate::error::InletError;
-use crate::presets::KEEP_MEMBERS;
 use crate::service::{InletService, document_of, permissions};
 use crate::settings::InletSettings;
 
@@ -36,11 +33,6 @@ impl InletService {
         let topic = TopicName::new(&document.topic).map_err(|error| InletError::field("/topic", error))?;
         engine.access().authorize(who, Operation::Alter, Resource::Topic(&topic))?;
         engine.catch_up().await?;
-        engine.image().nodes.require(Feature::Inlets)?;
-        // An older node could not use such a document, and would refuse each request.
-        if document.preset.as_deref() == Some("svix") || document.options.contains_key(KEEP_MEMBERS) {
-            engine.image().nodes.require(Feature::InletContext)?;
-        }
         loop {
             let image = engine.image();
             let old = image.inlets.get(name);

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use http::HeaderName;
 use levada_engine::{CommandError, ModuleError};
 use levada_extension::ModuleCallError;
-use levada_model::{ClusterError, Denied, InletName, OlderNode};
+use levada_model::{ClusterError, Denied, InletName};
 use thiserror::Error;
 
 /// Why a call on an inlet was refused.
@@ -33,9 +33,6 @@ pub enum InletError {
     /// The module is no decoder with this config, or cannot be checked now.
     #[error(transparent)]
     Decoder(#[from] ModuleError),
-    /// A node does not know inlets.
-    #[error(transparent)]
-    OlderNode(#[from] OlderNode),
     /// There is no quorum.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_api::{PutInlet, echo};
-use levada_model::json::JsonPointer;
-use levada_model::json::read_tree;
+use levada_model::json::{JsonPointer, read_tree};
 use serde_json::Value;
 
 use crate::error::InletError;

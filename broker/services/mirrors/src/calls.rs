@@ -9,7 +9,7 @@ use levada_api::{Mirror, MirrorFinding, MirrorStatus, MirrorTable, PutMirror};
 use levada_engine::CommandError;
 use levada_metadata::{Command, Image, MirrorChange, MirrorImage, MirrorPassword, MirrorSpec};
 use levada_model::limits::MIRRORS_MAX;
-use levada_model::{Feature, MirrorName, Operation, Principal, Resource, ShareUse, TopicId, TopicName, check_share};
+use levada_model::{MirrorName, Operation, Principal, Resource, ShareUse, TopicId, TopicName, check_share};
 use levada_threads::{boxed, random_id};
 
 use crate::check::{Checked, TakenName, check, check_slot_is_unused};
@@ -37,7 +37,6 @@ impl MirrorService {
         loop {
             engine.catch_up().await?;
             let image = engine.image();
-            image.nodes.require(Feature::Mirrors)?;
             let old = image.mirrors.get(name).map(Arc::as_ref);
             let spec = self.next_spec(who, name, &document, old)?;
             let is_changed = old.is_none_or(|old| old.spec != spec);

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use levada_api::{FindingSeverity, MirrorFinding};
 use levada_engine::CommandError;
-use levada_model::{ClusterError, Denied, MirrorName, OlderNode};
+use levada_model::{ClusterError, Denied, MirrorName};
 use levada_postgres::{Finding, PostgresError, Severity};
 use thiserror::Error;
 
@@ -35,9 +35,6 @@ pub enum MirrorError {
     /// The broker cannot connect, or the database is not ready. The first finding is an error.
     #[error("{}", .0.first().map_or("", |finding| finding.detail.as_str()))]
     CheckFailed(Vec<MirrorFinding>),
-    /// A node does not know mirrors.
-    #[error(transparent)]
-    OlderNode(#[from] OlderNode),
     /// There is no quorum.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

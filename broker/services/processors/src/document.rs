@@ -16,7 +16,7 @@ use levada_model::ordered;
 
 use crate::fields::{Errors, key_pointers};
 use operator::operator;
-pub(crate) use sql::{SourceUse, features_of_rows, has_sink_time, is_table, keeps_timestamps, reads_of, use_of};
+pub(crate) use sql::{SourceUse, has_sink_time, is_table, keeps_timestamps, reads_of, use_of};
 pub use sql::{decodes_connect_types, reads_stored};
 
 /// The rule for a start.

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::{LogPage, ModuleStats, ModuleVersion};
 use levada_model::{
-    ClusterError, Feature, ModuleDigest, ModuleName, NodeId, Operation, Principal, ProcessorName, Resource, limits,
-    ordered,
+    ClusterError, ModuleDigest, ModuleName, NodeId, Operation, Principal, ProcessorName, Resource, limits, ordered,
 };
 use levada_peers::PeerCall;
 use levada_threads::join_all;
@@ -31,12 +30,7 @@ pub(crate) enum LogName {
 
 /// A version of a module.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-#[serde(untagged)]
-pub(crate) enum ModuleVersionName {
-    Named(ModuleName, ModuleDigest),
-    /// The form that older nodes know.
-    Unnamed(ModuleDigest),
-}
+pub(crate) struct ModuleVersionName(pub(crate) ModuleName, pub(crate) ModuleDigest);
 
 /// Reads lines of a log.
 #[derive(Serialize, Deserialize)]
@@ -111,10 +105,6 @@ impl NodeReports {
 
     /// The lines of a node that does not answer come with a later page.
     async fn all_lines(&self, name: LogName, from: u64, lines_max: usize) -> Result<TracedPage, ClusterError> {
-        let name = match name {
-            LogName::Module(version) => LogName::Module(self.for_all_nodes(version)),
-            name @ LogName::Processor(_) => name,
-        };
         let call = ReadLog { name, from, lines_max, is_merged: !self.engine.image().was_always_alone() };
         match self.engine.other_nodes().first().filter(|lowest| **lowest < self.engine.node()) {
             Some(lowest) => self.engine.ask(*lowest, &call, 2 * ANSWER_WAIT_MAX).await,
@@ -124,7 +114,7 @@ impl NodeReports {
 
     /// The statistics of a version on the nodes that answer.
     pub(crate) async fn module_stats(&self, version: ModuleVersionName) -> ModuleStats {
-        let call = ReadModuleStats(self.for_all_nodes(version));
+        let call = ReadModuleStats(version);
         let others = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         let others = others.into_iter().filter_map(|(_, stats)| stats.ok()?);
         others.fold(self.serve_stats(&call).unwrap_or_default(), add_stats)
@@ -134,20 +124,8 @@ impl NodeReports {
         self.loaded(version).map(|version| version.stats())
     }
 
-    fn for_all_nodes(&self, version: ModuleVersionName) -> ModuleVersionName {
-        match version {
-            ModuleVersionName::Named(_, digest) if !self.engine.image().nodes.has(Feature::NamedModuleReports) => {
-                ModuleVersionName::Unnamed(digest)
-            }
-            version => version,
-        }
-    }
-
-    fn loaded(&self, version: &ModuleVersionName) -> Option<Arc<dyn ModuleVersion>> {
-        match version {
-            ModuleVersionName::Named(name, digest) => self.engine.loaded_version(Some(name), *digest),
-            ModuleVersionName::Unnamed(digest) => self.engine.loaded_version(None, *digest),
-        }
+    fn loaded(&self, ModuleVersionName(name, digest): &ModuleVersionName) -> Option<Arc<dyn ModuleVersion>> {
+        self.engine.loaded_version(name, *digest)
     }
 
     pub(crate) async fn serve_log(&self, call: ReadLog) -> TracedPage {

@@ -66,7 +66,7 @@ impl ProcessorService {
 
     /// The most processors that this node lets the cluster have.
     pub fn processors_max(&self) -> usize {
-        self.processors.limit(&self.engine.image())
+        self.processors.processors_max
     }
 
     /// The time slices of a principal on the cores that queries and dry runs share.

@@ -3,7 +3,6 @@
 
 pub(crate) mod description;
 pub(crate) mod double_counts;
-pub(crate) mod lost_rows;
 pub(crate) mod repeated_records;
 pub(crate) mod result_warnings;
 pub(crate) mod stalls;

@@ -1,49 +1,48 @@
-//! What the statement of a stored query and its documents show: what its columns mean, and why its result can
-//! be wrong. Not here: the rules (`levada_sql::plan::review`), and who may read the answer (`status::result_warnings`).
+//! Why the result of a stored query can be wrong, by its statement and its documents. Not here: who may read the answer
+//! (`status::result_warnings`).
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use levada_metadata::{Image, QuerySpec};
 use levada_model::{CollectTree, ModuleName, ProcessorName, RecordPart, TopicName, Warning, WarningCode};
 use levada_sql::plan::{
-    Catalog, ColumnMeanings, Declaration, FunctionDeclaration, NamedSchema, Review, SchemaFacts, TopicFacts,
-    lost_columns, review,
+    Catalog, Declaration, FunctionDeclaration, NamedSchema, SchemaFacts, TopicFacts, clock_warning, lost_columns,
 };
 use levada_sql::syntax::{ColumnRole, differs_only_by_case};
 
 use crate::catalog::{CatalogEntry, stored_declaration};
 
-/// The longest chain of stored queries through which a meaning is followed. Each of them adds a planner to the stack.
-const CHAIN_MAX: usize = 8;
-
 /// All that is declared, whoever may see it. A topic without a declaration counts as a stream of JSON.
 struct WholeCatalog<'a> {
     image: &'a Image,
-    meanings: RefCell<BTreeMap<String, ColumnMeanings>>,
-    depth: Cell<usize>,
 }
 
-/// What the columns of a stream or table mean, by the statement of its query.
-pub fn stored_meanings(image: &Image, name: &str) -> ColumnMeanings {
-    WholeCatalog::new(image).earlier_meanings(name)
-}
-
-/// Whether an earlier release has planned the query of a stream or table wrongly.
-pub fn has_wrong_rows(image: &Image, name: &str) -> bool {
-    own_query(image, name).is_some_and(|query| WholeCatalog::new(image).review(query).has_wrong_rows)
-}
-
-/// The warnings that follow from the statement and the declarations. They quote the statement.
+/// The warnings that follow from the statement and the declarations. They may quote the statement.
 pub(crate) fn stored_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
-    let of_text = WholeCatalog::new(image).review(query).faults;
-    let of_text = of_text.into_iter().map(|cause| Warning::new(WarningCode::DoubtfulQuery, cause));
-    of_text.chain(column_faults(image, query)).collect()
+    let of_clock = clock_warning(&query.statement, &WholeCatalog { image });
+    let of_clock = of_clock.map(|cause| Warning::new(WarningCode::DoubtfulQuery, cause));
+    older_plan_warning(image, query).into_iter().chain(of_clock).chain(column_faults(image, query)).collect()
+}
+
+/// The warning for a query that has rows from the planner of a release before feature level 15.
+pub fn older_plan_warning(image: &Image, query: &QuerySpec) -> Option<Warning> {
+    let result = &query.writes;
+    // An `INSERT` has not made the declaration, so that says nothing about it.
+    let is_own = query.name().as_str() == result.as_str();
+    let declaration = stored_declaration(image, result)?;
+    let topic = TopicName::new(&declaration.topic).ok()?;
+    (is_own && declaration.began_with_older_planner() && image.rebuilds_of(&topic) == 0).then(|| {
+        let cause = format!(
+            "an early release has planned its query, and computed some expressions with time zones, intervals and arrays \
+             wrongly: REBUILD {result}"
+        );
+        Warning::new(WarningCode::EarlierRelease, cause)
+    })
 }
 
 /// The cause and the remedy for each source that no longer has a column as the query reads it.
 pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
-    let catalog = WholeCatalog::new(image);
+    let catalog = WholeCatalog { image };
     let sources: Vec<_> = query.reads.iter().filter_map(|name| catalog.declaration(name.as_str())).collect();
     let mut faults = Vec::new();
     // A document does not say through which of two declarations it reads a topic.
@@ -75,19 +74,6 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
     faults
 }
 
-impl<'a> WholeCatalog<'a> {
-    fn new(image: &'a Image) -> Self {
-        Self { image, meanings: RefCell::default(), depth: Cell::new(0) }
-    }
-
-    fn review(&self, query: &QuerySpec) -> Review {
-        let Some(result) = self.declaration(query.writes.as_str()) else { return Review::default() };
-        let stages = query.stages.iter().filter_map(|stage| self.image.processors.get(stage));
-        let documents: Vec<_> = stages.map(|stage| stage.spec.document.as_str()).collect();
-        review(&query.statement, &result, &documents, self)
-    }
-}
-
 impl Catalog for WholeCatalog<'_> {
     fn declaration(&self, name: &str) -> Option<Declaration> {
         stored_declaration(self.image, &TopicName::new(name).ok()?)
@@ -95,21 +81,6 @@ impl Catalog for WholeCatalog<'_> {
 
     fn view(&self, name: &str) -> Option<String> {
         Some(CatalogEntry::find(self.image, &TopicName::new(name).ok()?)?.into_view()?.statement)
-    }
-
-    fn earlier_meanings(&self, name: &str) -> ColumnMeanings {
-        if let Some(known) = self.meanings.borrow().get(name) {
-            return known.clone();
-        }
-        let Some(query) = own_query(self.image, name) else { return ColumnMeanings::default() };
-        if self.depth.get() >= CHAIN_MAX {
-            return ColumnMeanings::default();
-        }
-        self.depth.update(|depth| depth + 1);
-        let meanings = self.review(query).meanings;
-        self.depth.update(|depth| depth - 1);
-        self.meanings.borrow_mut().insert(name.to_owned(), meanings.clone());
-        meanings
     }
 
     fn topic(&self, name: &str) -> Option<TopicFacts> {
@@ -141,9 +112,4 @@ impl Catalog for WholeCatalog<'_> {
     fn schema(&self, _: &str, _: RecordPart, _: &NamedSchema) -> Result<Option<SchemaFacts>, String> {
         Ok(None)
     }
-}
-
-/// The query after `AS` in the declaration of this name.
-fn own_query<'a>(image: &'a Image, name: &str) -> Option<&'a QuerySpec> {
-    image.query_of(&ProcessorName::new(name).ok()?).filter(|query| query.writes.as_str() == name)
 }

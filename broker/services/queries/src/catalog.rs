@@ -13,8 +13,8 @@ use std::sync::Arc;
 use levada_engine::EngineHandle;
 use levada_metadata::Image;
 use levada_model::{
-    DecodedSchemas, Feature, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource,
-    SchemaId, SchemaType, Subject, TopicConfig, TopicName,
+    DecodedSchemas, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource, SchemaId,
+    SchemaType, Subject, TopicConfig, TopicName,
 };
 use levada_processors::{CatalogEntry, StoredView, fine_times, may_have_views, type_of};
 use levada_sql::plan::{
@@ -285,14 +285,6 @@ impl plan::Catalog for Catalog<'_> {
         is_materialized(self.image, name)
     }
 
-    fn earlier_meanings(&self, name: &str) -> plan::ColumnMeanings {
-        levada_processors::stored_meanings(self.image, name)
-    }
-
-    fn has_wrong_rows(&self, name: &str) -> bool {
-        levada_processors::has_wrong_rows(self.image, name)
-    }
-
     fn topic(&self, name: &str) -> Option<TopicFacts> {
         let name = TopicName::new(name).ok()?;
         if !self.sees_needed_topic(&name) {
@@ -305,7 +297,9 @@ impl plan::Catalog for Catalog<'_> {
 
     fn has_retention(&self, topic: &str) -> bool {
         let topic = TopicName::new(topic).ok().and_then(|name| self.image.topics.get(&name));
-        let config = topic.and_then(|topic| TopicConfig::new(&topic.config).ok());
+        let kept = self.image.topics_kept_for_tables(self.engine.default_retention_ms());
+        let config =
+            topic.filter(|topic| !kept.contains(&topic.id)).and_then(|topic| TopicConfig::new(&topic.config).ok());
         config.is_some_and(|config| {
             config.cleanup.delete && (config.retention_ms.is_some() || config.retention_bytes.is_some())
         })
@@ -337,10 +331,6 @@ impl plan::Catalog for Catalog<'_> {
         ProcessorName::new(name).is_ok_and(|name| processors.contains_key(&name) || states.contains_key(&name))
     }
 
-    fn has_connect_types(&self) -> bool {
-        self.image.nodes.has(Feature::ConnectTypes)
-    }
-
     fn schema(&self, topic: &str, part: RecordPart, named: &NamedSchema) -> Result<Option<SchemaFacts>, String> {
         let registry = &self.image.registry;
         let name = TopicName::new(topic).map_err(|error| error.to_string())?;
@@ -361,8 +351,7 @@ impl plan::Catalog for Catalog<'_> {
         let found = schema.message(message.as_deref()).map_err(|error| format!("in the schema {id}, {error}"))?;
         let stored = schema.shape(found);
         let stored_type = type_of(&stored);
-        let has_connect_types = part == RecordPart::Value && self.has_connect_types();
-        let shape = if has_connect_types { schema.connect_shape(found) } else { stored };
+        let shape = if part == RecordPart::Value { schema.connect_shape(found) } else { stored };
         Ok(Some(SchemaFacts {
             id: id.0,
             kind: schema.kind(),

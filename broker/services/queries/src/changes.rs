@@ -19,8 +19,7 @@ use levada_api::SqlDone;
 use levada_engine::{Idempotence, KeyLock, Topic};
 use levada_extension::murmur2;
 use levada_metadata::Image;
-use levada_model::{Backoff, Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName, Warning};
-use levada_processors::ProcessorError;
+use levada_model::{Backoff, Offset, Operation, PartitionIndex, Principal, Resource, TopicName, Warning};
 use levada_sql::SqlError;
 use levada_sql::plan::{ChangePlan, Plan, RowEdit};
 use levada_sql::syntax::Statement;
@@ -123,7 +122,6 @@ pub(crate) async fn run(
     let name = TopicName::new(&plan.topic).map_err(|error| SqlError::invalid(statement.span, error.to_string()))?;
     service.engine.access().authorize(who, Operation::Write, Resource::Topic(&name))?;
     let topic = service.engine.readable_topic(who, &name).await?;
-    image.nodes.require(Feature::Updates).map_err(ProcessorError::from)?;
     let action = match plan.proposed.take() {
         Some(proposed) => {
             let target = UpsertTarget { service, who, topic: &topic, image: &image, used_names: &used_names };

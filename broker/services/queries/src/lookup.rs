@@ -6,7 +6,7 @@ use std::time::Duration;
 use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
 use levada_model::{Offset, Principal, RecordPart, Warning, json};
-use levada_processors::{is_table_topic, lost_rows};
+use levada_processors::is_table_topic;
 use levada_threads::{boxed, run_schema_work};
 
 use crate::error::{QueryCause, QueryError};
@@ -70,7 +70,6 @@ pub(crate) async fn look_up(
     if found.record.is_none() && has_space {
         found = find(service, who, topic, &form, compact).await?;
     }
-    found.warnings.extend(lost_rows(&service.engine, topic.name()));
     // A look-up also finds the last event of a key in a stream, whose older events are no fault.
     if !found.warnings.is_empty() && !is_table_topic(&service.engine.image(), topic.name()) {
         found.warnings.clear();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_engine::EngineHandle;
-use levada_model::{Feature, Warning};
+use levada_model::Warning;
 use levada_sql::SqlError;
 use levada_sql::plan::Settings;
 use levada_sql::syntax::Statement;
@@ -79,7 +79,6 @@ fn plan_statement(
         now_ms: engine.now().0,
         is_live: statement.is_live,
         sampled_fields,
-        has_older_node: !image.nodes.has(Feature::RowOptions),
     };
     let planned = catalog::plan(engine, who, &image, statement, &settings)?;
     // The bearer of a ticket would take a warning about the text for missing records. Its maker has got these warnings.

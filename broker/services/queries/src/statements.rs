@@ -30,7 +30,7 @@ use levada_api::{SqlChange, SqlColumn, SqlDone};
 use levada_engine::Placed;
 use levada_metadata::Image;
 use levada_model::limits::PROCESSORS_MAX;
-use levada_model::{Denied, Feature, Operation, Principal, Resource, ShareUse, Warning, check_share};
+use levada_model::{Denied, Operation, Principal, Resource, ShareUse, Warning, check_share};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
 use levada_sql::plan::{ObjectKind, PersistentQuery, Plan};
@@ -167,11 +167,6 @@ impl<'a> Attempt<'a> {
         self.service.engine.check_access(self.who, operation, resource).is_ok()
     }
 
-    /// Fails unless all nodes have the feature.
-    fn require(&self, feature: Feature) -> Result<(), QueryCause> {
-        Ok(self.image.nodes.require(feature).map_err(ProcessorError::from)?)
-    }
-
     /// Checks the limits for a declaration as JSON text, and returns the form in which it is stored: with its owner as
     /// the first member. `all` has the stored ones of its kind, which `what` names.
     fn to_stored<'s>(
@@ -227,7 +222,7 @@ impl<'a> Attempt<'a> {
         match self.service.processors.apply_statement(self.who, self.image.clone(), change).await {
             Ok(is_applied) => {
                 let after = self.service.engine.image();
-                let outdated = stages.iter().filter_map(|stage| after.outdated_aggregate(stage, &self.image));
+                let outdated = stages.iter().filter_map(|stage| after.outdated_aggregate(stage));
                 warnings.extend(outdated.map(|aggregate| Warning::advice(aggregate.to_string())));
                 Ok(is_applied.then_some(Answer::Warned(done, warnings)))
             }

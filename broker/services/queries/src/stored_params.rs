@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use levada_model::Warning;
+use levada_model::json::to_tree;
 use levada_sql::SqlError;
 use levada_sql::plan::{PersistentQuery, with_values};
 use levada_sql::syntax::{Statement, parse_statements, split_statements};
 use levada_threads::{CpuWork, boxed, run_for};
-use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::catalog::Planned;
@@ -83,7 +83,7 @@ async fn text_with_values(
     let (written, text) = run_for(&context.who, CpuWork::Unpack, context.request.sql.len(), write).await?;
     let (planned, _) = service.plan_with_own_image(context, &Arc::new(written)).await.ok()?;
     let [old, new] =
-        [query, query_of(&planned.plan)?].map(|query| query.stages.iter().map(|stage| json!(stage.document)));
+        [query, query_of(&planned.plan)?].map(|query| query.stages.iter().map(|stage| to_tree(&stage.document)));
     old.eq(new).then_some(text)
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_model::{Principal, TopicName, Warning, WarningKey};
-use levada_processors::{Freshness, ProcessorService, StallWatch, WriterLag, lost_rows, repeat_warning};
+use levada_processors::{Freshness, ProcessorService, StallWatch, WriterLag, repeat_warning};
 use levada_threads::spawn_task;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -93,8 +93,7 @@ impl WarningWatches {
             for topic in topics.iter() {
                 let stored = processors.selected_warnings(&Principal::broker(), topic, None, Freshness::Recent).await;
                 let engine = processors.engine();
-                let warnings =
-                    stored.warnings.into_iter().chain(lost_rows(engine, topic)).chain(repeat_warning(engine, topic));
+                let warnings = stored.warnings.into_iter().chain(repeat_warning(engine, topic));
                 causes.extend(warnings.map(|warning| (warning.key(), stored.keys_checksum)));
             }
             let warned = take(&mut watches.lock().get_mut(&topics).expect("only this task removes it").warned);

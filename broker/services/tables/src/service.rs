@@ -44,7 +44,7 @@ impl PeerCall for ReadTableError {
     type Response = Option<String>;
 }
 
-/// Asks it for its warning. Nodes without `Feature::Schemas` do not know this call.
+/// Asks it for its warning.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadTableWarning(pub(crate) TopicId);
 

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{EngineHandle, TableColumns, Topic, Wanted, value_versions, wanted_by};
-use levada_iceberg::{Change, DataWriter, Layout, Table, VERSION_HINT, version_hint};
+use levada_iceberg::{Change, DataWriter, Table, VERSION_HINT, version_hint};
 use levada_metadata::{Applied, Command, TableCommit, TableRow, TopicImage};
 use levada_model::{
-    DecodedSchemas, Feature, Offset, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, Timestamp, TopicConfig,
-    TopicId, TopicName,
+    DecodedSchemas, Offset, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, Timestamp, TopicConfig, TopicId,
+    TopicName,
 };
 use levada_object_store::{STORE_BACKOFF, names};
 use levada_threads::{boxed, random_id};
@@ -48,9 +48,8 @@ pub(crate) struct Task {
     memory: Memory,
     name: TopicName,
     id: TopicId,
-    /// The settings, with the version of the topic that has them, and whether all nodes had
-    /// [`Feature::TableColumnForms`].
-    config: Option<((u64, bool), Arc<TableConfig>)>,
+    /// The settings, with the version of the topic that has them.
+    config: Option<(u64, Arc<TableConfig>)>,
     /// `schema.decode` in that version.
     decoded: DecodedSchemas,
     /// The schemas of the subject's versions, and the columns for them and for `config`. Only `iceberg.columns=subject`
@@ -95,7 +94,6 @@ struct Round {
     row: Arc<TableRow>,
     topic: Arc<Topic>,
     folder: Folder,
-    layout: Layout,
     /// The number of the topic's rebuilds.
     rebuilds: u64,
     /// The ends of the rows that the last one has replaced.
@@ -191,21 +189,17 @@ impl Task {
         if all.is_publishing(&self.name) {
             return Ok(None);
         }
-        // An older node can take the task over. It must read the manifests, and find the same columns in the schema.
-        let is_upgraded = all.nodes.has(Feature::TableColumnForms);
-        if self.config.as_ref().is_none_or(|(read_for, _)| *read_for != (image.version, is_upgraded)) {
+        if self.config.as_ref().is_none_or(|(read_for, _)| *read_for != image.version) {
             let config = TopicConfig::new(&image.config).map_err(|error| TaskError::Node(error.to_string()))?;
             (self.decoded, self.columns) = (config.schema_decode, None);
-            let table = config.table.map(|table| if is_upgraded { table } else { table.plain(&image.config) });
-            self.config = table.map(|table| ((image.version, is_upgraded), Arc::new(table)));
+            self.config = config.table.map(|table| (image.version, Arc::new(table)));
         }
-        let layout = if is_upgraded { Layout::WithColumnSizes } else { Layout::WithoutColumnSizes };
         let (Some((_, config)), Some(folder)) = (self.config.clone(), Folder::find(&self.engine, &all, self.id)) else {
             return Ok(None);
         };
         let rebuilds = all.rebuilds_of(&self.name);
         let old_ends = all.results.get(&self.name).map(|result| result.old_ends.clone()).unwrap_or_default();
-        Ok(Some(Round { began: Instant::now(), image, config, row, topic, folder, layout, rebuilds, old_ends }))
+        Ok(Some(Round { began: Instant::now(), image, config, row, topic, folder, rebuilds, old_ends }))
     }
 
     /// The table that the row names. It also writes the version hint, so that a task which ended before that leaves no
@@ -235,15 +229,8 @@ impl Task {
 
     /// Gives the table the columns of the setting, and those of the subject if it follows one.
     async fn set_columns(&mut self, Round { config, folder, .. }: &Round, table: &mut Table) {
-        // An older node can take the task over. It knows no column of dates, and would misread the numbers of Connect's
-        // types.
-        let has_older_node = !self.engine.image().nodes.has(Feature::ConnectTypes);
         if !config.follows_subject {
-            return table.set_schema(&if has_older_node {
-                config.schema.without_dates()
-            } else {
-                config.schema.clone()
-            });
+            return table.set_schema(&config.schema);
         }
         let registry = self.engine.image().registry.clone();
         let versions = value_versions(&registry, &self.name);
@@ -253,12 +240,11 @@ impl Task {
                 let schemas = self.engine.schemas().clone();
                 let name = self.name.clone();
                 let config = config.clone();
-                compute(&folder.owner, move || schemas.table_columns(&registry, &name, &config.schema, has_older_node))
-                    .await
+                compute(&folder.owner, move || schemas.table_columns(&registry, &name, &config.schema)).await
             }
         };
         table.keep_columns();
-        table.set_schema(&if has_older_node { columns.schema.without_dates() } else { columns.schema.clone() });
+        table.set_schema(&columns.schema);
         self.columns = Some((versions, columns));
     }
 
@@ -307,9 +293,8 @@ impl Task {
         let offsets = positions.moved_since(&before);
         let commit = if writer.rows() > 0 || replaces_rows || table.needs_commit(expired_before) {
             let now = self.engine.now();
-            let layout = round.layout;
             let data = Some(writer);
-            let change = Change { now, data, replaces_rows, offsets, expired_before, layout, ..Change::default() };
+            let change = Change { now, data, replaces_rows, offsets, expired_before, ..Change::default() };
             let opened = self.write_files(round, table, change).await?;
             let rows = opened.table.rows();
             let bad_rows = opened.table.bad_rows();

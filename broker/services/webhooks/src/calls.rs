@@ -7,13 +7,13 @@ use levada_api::{PutWebhook, SecretText, Webhook, WebhookFailure};
 use levada_engine::QueueError;
 use levada_metadata::{Command, Image, WebhookImage, WebhookReplies};
 use levada_model::limits::WEBHOOKS_MAX;
-use levada_model::{Feature, GroupName, Operation, Principal, Resource, ShareUse, TopicName, check_share};
+use levada_model::{GroupName, Operation, Principal, Resource, ShareUse, TopicName, check_share};
 use levada_processors::{ProcessorError, RecordSteps};
 use levada_threads::boxed;
 
 use crate::addresses::Responses;
 use crate::client::check_url;
-use crate::document::{describe, features_of, origin_of, to_image};
+use crate::document::{describe, origin_of, to_image};
 use crate::error::WebhookError;
 use crate::permissions::{check_owner, check_permissions};
 use crate::service::{ReadWebhookError, WebhookService};
@@ -38,16 +38,12 @@ impl WebhookService {
         let engine = &self.senders.engine;
         engine.access().authorize(who, Operation::Alter, Resource::Group(queue))?;
         engine.catch_up().await.map_err(ProcessorError::from)?;
-        engine.image().nodes.require(Feature::Webhooks).map_err(QueueError::from)?;
         loop {
             let topic = self.topic_of(queue).await?;
             let image = engine.image();
             let old = image.webhooks.get(queue);
             let (webhook, url) =
                 to_image(&document, old.map(|old| &**old), (who.without_login(), topic), engine.now())?;
-            for (field, feature) in features_of(&webhook) {
-                image.nodes.require(feature).map_err(|older| WebhookError::field(field, older))?;
-            }
             check_permissions(queue, &webhook, &|operation, resource| {
                 engine.access().authorize(who, operation, resource)
             })?;

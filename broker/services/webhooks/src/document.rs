@@ -13,7 +13,7 @@ use levada_model::limits::{
     WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_CONCURRENCY_MAX, WEBHOOK_TEXT_BYTES_MAX, WEBHOOK_TIMEOUT_MS_DEFAULT,
     WEBHOOK_TIMEOUT_MS_MAX,
 };
-use levada_model::{CollectTree, Feature, GroupName, Principal, Timestamp, TopicName};
+use levada_model::{CollectTree, GroupName, Principal, Timestamp, TopicName};
 use levada_processors::to_steps;
 use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
@@ -101,22 +101,6 @@ pub(crate) fn to_image(
         replies,
     };
     Ok((webhook, url))
-}
-
-/// The fields that need a feature of their own, each as a JSON pointer.
-pub(crate) fn features_of(webhook: &WebhookImage) -> Vec<(&'static str, Feature)> {
-    let mut features = Vec::new();
-    if webhook.replies.is_some() {
-        features.push(("/reply_topic", Feature::WebhookReplies));
-    }
-    if webhook.replies.as_ref().is_some_and(|replies| !replies.statuses.is_empty()) {
-        features.push(("/reply_statuses", Feature::ReplyStatuses));
-    }
-    let mut names = webhook.headers.keys();
-    if names.any(|name| ["content-type", "user-agent"].iter().any(|own| name.eq_ignore_ascii_case(own))) {
-        features.push(("/headers", Feature::WebhookHeaders));
-    }
-    features
 }
 
 /// The row as responses show it, without a secret and a last error.

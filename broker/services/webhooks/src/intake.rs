@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
-use levada_engine::{Acknowledge, EngineHandle, QueueError, QueueScope, Receive, Received, ReceivedPart};
+use levada_engine::{Acknowledge, EngineHandle, QueueError, Receive, Received, ReceivedPart};
+use levada_model::GroupName;
 use levada_model::limits::READ_BYTES_DEFAULT;
-use levada_model::{Feature, GroupName};
 use levada_threads::spawn_task;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -129,11 +129,7 @@ impl Intake {
             lock: None,
             accept: Vec::new(),
         };
-        let scope = if engine.image().nodes.has(Feature::QueueScopes) {
-            context.status.lock().pace.scope(self.lane)
-        } else {
-            QueueScope::Topic
-        };
+        let scope = context.status.lock().pace.scope(self.lane);
         let receiving = Box::pin(async move { engine.queues().receive_in(&owner, &queue, scope, request).await });
         let received = self.receiving.insert(receiving).await;
         self.receiving = None;

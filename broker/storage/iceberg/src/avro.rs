@@ -19,13 +19,12 @@ const LAYOUT: &str = "levada.layout";
 const BLOCK_BYTES_MAX: u64 = 256 << 20;
 
 /// The set of fields that the records of a file have. A release reads only the layouts that it knows.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub enum Layout {
-    /// The layout that all releases read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// The layout of manifest lists, and of the manifests of the first release with tables.
     WithoutColumnSizes,
     /// A manifest also has `column_sizes`, which the specification makes optional and pyiceberg's `inspect.entries()`
     /// needs.
-    #[default]
     WithColumnSizes,
 }
 

@@ -18,7 +18,6 @@ mod schema;
 mod table;
 mod writer;
 
-pub use avro::Layout;
 pub use data_file::read_rows;
 pub use error::TableError;
 pub use inference::{Inference, Inferred};

@@ -82,7 +82,7 @@ impl Entry {
         self.status != Status::Deleted
     }
 
-    fn write(&self, location: &str, layout: Layout, out: &mut Encoder) {
+    fn write(&self, location: &str, out: &mut Encoder) {
         let FileStats { rows, bad_rows, lower, upper } = self.stats;
         out.long(self.status as i64).some().long(self.snapshot.id);
         out.some().long(self.snapshot.sequence).some().long(self.snapshot.sequence);
@@ -92,9 +92,7 @@ impl Entry {
             .count(rows)
             .count(self.bytes);
         // A map is its length, its keys and values, and a zero.
-        if layout == Layout::WithColumnSizes {
-            out.some().long(0);
-        }
+        out.some().long(0);
         for count in [rows, rows - bad_rows] {
             out.some().count(1).long(ERROR_ID.into()).count(count).long(0);
         }
@@ -166,9 +164,9 @@ impl Totals {
     }
 }
 
-pub(crate) fn write_manifest(location: &str, schema: &Schema, layout: Layout, entries: &[Entry]) -> Vec<u8> {
+pub(crate) fn write_manifest(location: &str, schema: &Schema, entries: &[Entry]) -> Vec<u8> {
     let mut out = Encoder::default();
-    entries.iter().for_each(|entry| entry.write(location, layout, &mut out));
+    entries.iter().for_each(|entry| entry.write(location, &mut out));
     let header = [
         ("schema", &*serde_json::to_string(schema).expect("a schema has a JSON form")),
         ("schema-id", &schema.schema_id.to_string()),
@@ -177,7 +175,7 @@ pub(crate) fn write_manifest(location: &str, schema: &Schema, layout: Layout, en
         ("format-version", "2"),
         ("content", "data"),
     ];
-    out.into_file(entries.len(), layout, &entry_schema(layout), &header)
+    out.into_file(entries.len(), Layout::WithColumnSizes, include_str!("manifest/entry.avsc"), &header)
 }
 
 pub(crate) fn read_manifest(path: &str, content: &[u8]) -> Result<Vec<Entry>, TableError> {
@@ -200,16 +198,6 @@ pub(crate) fn write_list(location: &str, snapshot: SnapshotRef, manifests: &[Arc
 pub(crate) fn read_list(path: &str, content: &[u8]) -> Result<Vec<Manifest>, TableError> {
     FileKind::ManifestList.check(path, content)?;
     Decoder::read_file(content, Manifest::read).ok_or_else(|| unknown_layout(path))
-}
-
-fn entry_schema(layout: Layout) -> String {
-    let mut schema = include_str!("manifest/entry.avsc").to_owned();
-    if layout == Layout::WithoutColumnSizes {
-        let [start, end] = [r#"{"name": "column_sizes""#, r#"{"name": "value_counts""#]
-            .map(|field| schema.find(field).expect("the schema has this field"));
-        schema.replace_range(start..end, "");
-    }
-    schema
 }
 
 /// The value of a map with one key.

@@ -16,7 +16,7 @@ use crate::manifest::{self, Entry, FileStats, Manifest, SnapshotRef, Status, Tot
 use crate::metadata::{KEEPS_COLUMNS, Metadata, Snapshot};
 use crate::paths::{FileKind, path_of};
 use crate::schema::RECORD_COLUMNS;
-use crate::{DataWriter, Files, Layout, TableError};
+use crate::{DataWriter, Files, TableError};
 
 /// A file below this size is small. Ten of them make at most a full file.
 const SMALL_FILE_BYTES: u64 = 6 << 20;
@@ -55,8 +55,6 @@ pub struct Change {
     pub small_files: Files,
     /// The paths of data files that are missing or damaged. They leave the table, and so do all earlier snapshots.
     pub lost_files: Option<Vec<String>>,
-    /// The layout of the new manifests.
-    pub layout: Layout,
 }
 
 /// The files of a commit. It takes effect when all are stored and `metadata_path` is published.
@@ -78,7 +76,6 @@ struct Draft<'a> {
     metadata: Metadata,
     manifests: Vec<Arc<Manifest>>,
     files: Vec<(String, Bytes)>,
-    layout: Layout,
     stem: &'a mut dyn FnMut() -> String,
 }
 
@@ -186,7 +183,7 @@ impl Table {
     pub fn commit(&self, change: Change, stem: &mut dyn FnMut() -> String) -> Result<Commit, TableError> {
         let metadata = (*self.metadata).clone();
         let manifests = self.manifests.clone();
-        let mut draft = Draft { metadata, manifests, files: Vec::new(), layout: change.layout, stem };
+        let mut draft = Draft { metadata, manifests, files: Vec::new(), stem };
         // Engines reject a history whose time goes back, and the clocks of nodes differ.
         draft.metadata.last_updated_ms = change.now.0.max(self.metadata.last_updated_ms);
         if self.has_moved || change.lost_files.is_some() {
@@ -346,7 +343,7 @@ impl Draft<'_> {
     }
 
     fn add_manifest(&mut self, snapshot: SnapshotRef, entries: Vec<Entry>) {
-        let content = manifest::write_manifest(&self.metadata.location, self.metadata.schema(), self.layout, &entries);
+        let content = manifest::write_manifest(&self.metadata.location, self.metadata.schema(), &entries);
         let bytes = content.len() as u64;
         let path = self.add_file(FileKind::Manifest, content);
         self.manifests.push(Arc::new(Manifest { path, bytes, snapshot, entries }));

@@ -148,6 +148,10 @@ impl HostHandle {
 }
 
 impl ModuleHost for HostHandle {
+    fn needs_upgrade(&self, wasm: &[u8]) -> bool {
+        levada_model::json::read_tree(wasm).is_ok_and(|document| document["imports_types"] == true)
+    }
+
     fn compile(&self, wasm: &Bytes) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
         self.0.compiled.fetch_add(1, Ordering::SeqCst);
         let version = self.version(wasm)?;
@@ -231,10 +235,6 @@ impl ModuleVersion for Version {
 
     fn needs_records_interface(&self) -> bool {
         self.document["imports_records"] == json!(true)
-    }
-
-    fn needs_type_imports(&self) -> bool {
-        self.document["imports_types"] == json!(true)
     }
 
     fn copy(&self) -> Arc<dyn ModuleVersion> {

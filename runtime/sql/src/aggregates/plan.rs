@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_api::SqlAggregate;
 use levada_extension::Aggregator;
-use levada_model::{Feature, Needs, json};
+use levada_model::json;
 
 use super::aggregator::SqlAggregator;
 use super::call::AggregateCall;
@@ -18,7 +18,9 @@ use crate::functions;
 use crate::interner::Interner;
 use crate::limits::SQL_MODULE_AGGREGATES_MAX;
 use crate::rows::RowDecoder;
-use crate::syntax::{Expr, ExprKind, Name, PartParser, SelectItem};
+use crate::syntax::{
+    Expr, ExprKind, Name, SelectItem, parse_columns, parse_expression, parse_expressions, parse_select_list, parse_type,
+};
 use crate::types::Type;
 
 /// The aggregation of a query, with its aggregates inside the expressions.
@@ -106,13 +108,12 @@ impl AggregatePlan {
     /// When a field is invalid. The error's span refers to the text of that field.
     pub fn of_document(sql: &SqlAggregate, is_windowed: bool) -> Result<Self, SqlError> {
         static PLANS: Interner<String, Plan> = Interner::empty();
-        let mut needs = Needs::default();
-        let definitions = PartParser(&mut needs).columns(&sql.input)?;
+        let definitions = parse_columns(&sql.input)?;
         let keys = definitions.iter().filter(|column| column.role.is_key());
         let keys: Vec<_> = keys.map(|column| column.name.text.clone()).collect();
         let input: Vec<_> = definitions.into_iter().map(|column| (column.name.text, column.sql_type)).collect();
         let mut scope = GroupScope::new(&input, &keys, is_windowed, sql.subtract)?;
-        for (index, item) in PartParser(&mut needs).select_list(&sql.calls)?.iter().enumerate() {
+        for (index, item) in parse_select_list(&sql.calls)?.iter().enumerate() {
             let (name, call) = named_value(item, index)?;
             let slot = scope.built_in_call(call)?;
             let slot =
@@ -122,23 +123,20 @@ impl AggregatePlan {
         if sql.module.as_ref().is_some_and(|call| call.when.is_some()) {
             return Err(SqlError::invalid(Span::default(), "an aggregator module gets all rows: remove `when`"));
         }
-        if !sql.further_calls.is_empty() {
-            needs.add(Feature::SqlModuleCalls);
-        }
         let first = sql.module.iter().map(|call| (&call.arguments, &call.returns, &call.column));
         let further = sql.further_calls.iter().map(|call| (&call.arguments, &call.returns, &call.column));
         for (arguments, returns, column) in first.chain(further) {
-            let arguments = PartParser(&mut needs).expressions(arguments)?;
+            let arguments = parse_expressions(arguments)?;
             let arguments = arguments.iter().map(|argument| scope.module_argument(argument, None));
             let arguments = arguments.collect::<Result<_, _>>()?;
-            let returns = PartParser(&mut needs).sql_type(returns)?;
+            let returns = parse_type(returns)?;
             let slot =
                 scope.add_module_call(ModuleCall { text: column.clone(), arguments, returns }, Span::default())?;
             scope.named.push((column.clone(), slot));
         }
         scope.has_all_calls = true;
         let columns = match &sql.columns {
-            Some(columns) => PartParser(&mut needs).select_list(columns)?,
+            Some(columns) => parse_select_list(columns)?,
             None => {
                 let names = keys.iter().chain(scope.named.iter().map(|(name, _)| name));
                 names
@@ -146,15 +144,9 @@ impl AggregatePlan {
                     .collect()
             }
         };
-        let having = sql.having.as_deref().map(|having| PartParser(&mut needs).expression(having)).transpose()?;
-        scope.note_needs(needs);
+        let having = sql.having.as_deref().map(|having| parse_expression(having)).transpose()?;
         let source = serde_json::to_string(&(sql, is_windowed)).expect("plain data has a JSON form");
         Ok(Self(PLANS.intern(source, scope.finish(&columns, having.as_ref())?.0)))
-    }
-
-    /// The features of its SQL.
-    pub fn needs(&self) -> Needs {
-        self.0.input.decoder.needs
     }
 
     /// The names and types of the result.
@@ -349,10 +341,6 @@ impl<'a> GroupScope<'a> {
 }
 
 impl Scope for GroupScope<'_> {
-    fn note_needs(&mut self, needs: Needs) {
-        self.input.decoder.needs.merge(needs);
-    }
-
     // An aggregate may be in a lambda: its arguments do not see the lambda's variables.
     fn resolve(&mut self, expr: &Expr, _: bool) -> Result<Option<(usize, Type)>, SqlError> {
         if let ExprKind::Column { source: None, name } = &expr.kind {

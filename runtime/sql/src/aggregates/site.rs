@@ -3,8 +3,6 @@
 
 use std::ops::RangeInclusive;
 
-use levada_model::Feature;
-
 use super::call::{AggregateCall, Ending, Item, KEYED_FIELDS, ListCall, Nulls, Output, Parts};
 use super::list::{Keep, ListRule, Order, Total};
 use super::split::{Cut, Fraction, Split};
@@ -42,11 +40,6 @@ pub(super) fn bind_call(
     layout: &mut Layout,
 ) -> Result<AggregateCall, SqlError> {
     let ExprKind::Call { name, arguments, clauses } = &call.kind else { unreachable!("only a call has a function") };
-    let mut needs = functions::needs_of(name);
-    if clauses.is_some() {
-        needs.add(Feature::SqlFunctions);
-    }
-    scope.note_needs(needs);
     let clauses = &clauses.as_deref().cloned().unwrap_or_default();
     let filter = clauses.filter.as_ref().map(|filter| bind_as(filter, &Type::Boolean, scope)).transpose()?;
     let (argument, parts, ty) = CallSite { function, call, name, arguments, clauses, scope, layout }.check()?;

@@ -315,13 +315,6 @@ fn a_percentile_and_an_ordered_list_keep_their_format() {
 }
 
 #[test]
-fn only_new_aggregates_and_clauses_need_a_newer_node() {
-    let calls = ["COUNT(DISTINCT x), STDDEV_SAMP(x)", "STDDEV(x)", "MEDIAN(x)", "COUNT(*) FILTER (WHERE x > 1)"];
-    let needs = calls.map(|calls| plan(json!({"input": "x INT", "calls": calls})).needs().newest());
-    assert_eq!(needs.map(|feature| feature.is_some()), [false, true, true, true]);
-}
-
-#[test]
 fn a_damaged_accumulator_gives_no_panic() {
     let calls = "COUNT(*), SUM(x), STDDEV_SAMP(x), MIN(x), TOPK(x, 3), HISTOGRAM(x), COLLECT_LIST(x), MEDIAN(x), \
         SUM(DISTINCT x), APPROX_COUNT_DISTINCT(x), STRING_AGG(x ORDER BY x)";

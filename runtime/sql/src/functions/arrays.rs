@@ -4,8 +4,6 @@ use std::cmp::Ordering;
 use std::mem;
 use std::slice::from_ref;
 
-use levada_model::Feature;
-
 use super::conditions::extreme_of;
 use super::prepared::Prepared;
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
@@ -31,7 +29,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "EXPLODE(ARRAY[1, 2])",
         result: "1, 2",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Explode,
     },
@@ -42,7 +39,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CUBE_EXPLODE(ARRAY[1, 2])",
         result: "[null,null], [null,2], [1,null], [1,2]",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Explode,
     },
@@ -53,7 +49,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_LENGTH(ARRAY[1, NULL])",
         result: "2",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(length),
     },
@@ -64,7 +59,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_CONTAINS(ARRAY[1, 2], 2)",
         result: "true",
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Equality, Means::Nothing),
         code: Code::Scalar(contains),
     },
@@ -75,7 +69,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_CONCAT(ARRAY[1], ARRAY[2, 3])",
         result: "[1,2,3]",
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Any),
         code: Code::Scalar(concat),
     },
@@ -86,7 +79,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_JOIN(ARRAY[1, 2], ' + ')",
         result: r#""1 + 2""#,
         arguments: 1..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(join),
     },
@@ -97,7 +89,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_SORT(ARRAY[1, NULL, 3], 'DESC')",
         result: "[3,1,null]",
         arguments: 1..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Scalar(sort),
     },
@@ -108,7 +99,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_MIN(ARRAY[2, NULL, 1])",
         result: "1",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Scalar(|call| extreme(call, Ordering::Less)),
     },
@@ -119,7 +109,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_MAX(ARRAY[2, NULL, 1])",
         result: "2",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Scalar(|call| extreme(call, Ordering::Greater)),
     },
@@ -130,7 +119,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_REMOVE(ARRAY[1, 2, 1], 1)",
         result: "[2]",
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Equality, Means::First),
         code: Code::Scalar(remove),
     },
@@ -141,7 +129,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SLICE(ARRAY[5, 6, 7], 2, 3)",
         result: "[6,7]",
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(slice),
     },
@@ -152,7 +139,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAP_KEYS(MAP('b' := 1, 'a' := 2))",
         result: r#"["a","b"]"#,
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(map_keys),
     },
@@ -163,7 +149,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAP_VALUES(MAP('b' := 1, 'a' := 2))",
         result: "[2,1]",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(map_values),
     },
@@ -185,16 +170,13 @@ impl ElementTest {
         let value_label = call.operands[1].bound.label().to_owned();
         let mut conversion = None;
         match (element, call.ty(1).clone()) {
-            (Type::Json, ty) => {
+            (Type::Json, _) => {
                 let span = call.operands[1].span;
                 let value = mem::replace(&mut call.operands[1], Operand::null(span));
                 let bound = Bound::new(Type::Json, Node::Variable(0), &*element_label);
                 let test = Operand { bound, span }.test(Operator::Equal, value)?;
                 call.operands[1].bound = test.other;
                 conversion = test.conversion;
-                if ty.is_time() {
-                    call.needs.add(Feature::TimesInJsonArrays);
-                }
             }
             (Type::Null, _) => (),
             // A conversion could only round a number.

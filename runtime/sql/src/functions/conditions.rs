@@ -2,8 +2,6 @@
 
 use std::cmp::Ordering;
 
-use levada_model::Feature;
-
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
 use crate::call::{Call, Function};
@@ -24,7 +22,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COALESCE(NULL, 2, 3)",
         result: "2",
         arguments: 1..=MANY,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::UntilNotNull, Takes::OneType, Compares::Nothing, Means::Any),
         code: Code::Scalar(coalesce),
     },
@@ -35,7 +32,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "IFNULL(NULL, 'none')",
         result: r#""none""#,
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::UntilNotNull, Takes::Values, Compares::Nothing, Means::Any),
         code: Code::Scalar(coalesce),
     },
@@ -46,7 +42,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "NULLIF('n/a', 'n/a')",
         result: "null",
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::OneType, Compares::Equality, Means::First),
         code: Code::Scalar(null_if),
     },
@@ -57,7 +52,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "GREATEST(1, NULL, 3)",
         result: "3",
         arguments: 1..=MANY,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::Any),
         code: Code::Scalar(|call| extreme(call, Ordering::Greater)),
     },
@@ -68,7 +62,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LEAST('b', 'a')",
         result: r#""a""#,
         arguments: 1..=MANY,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::Any),
         code: Code::Scalar(|call| extreme(call, Ordering::Less)),
     },
@@ -79,7 +72,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "IF(1 > 2, 'yes', 'no')",
         result: r#""no""#,
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::OneBranch, Takes::Values, Compares::Nothing, Means::Branch),
         code: Code::Scalar(choose),
     },
@@ -90,7 +82,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TRY_CAST('n/a' AS INT)",
         result: "null",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(try_cast),
     },
@@ -101,7 +92,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "AS_VALUE(7)",
         result: "7",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(coalesce),
     },
@@ -112,7 +102,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "WARN_IF(7, 7 > 9, 'a large number')",
         result: "7",
         arguments: 3..=3,
-        since: Feature::SqlJsonValues,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(warn_if),
     },

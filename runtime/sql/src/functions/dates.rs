@@ -5,7 +5,6 @@
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
-use levada_model::Feature;
 
 use super::prepared::Prepared;
 use super::times::zone;
@@ -15,7 +14,6 @@ use crate::calendar::{DAY_MS, Interval, UNKNOWN_UNIT, civil, from_local, to_loca
 use crate::call::{Call, Function};
 use crate::error::SqlError;
 use crate::intervals::{self, INTERVAL, shifted};
-use crate::syntax::UNITS;
 use crate::time_pattern::TimePattern;
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -48,7 +46,7 @@ const PARTS: [DateField; 14] = [
 
 /// The entry for a function that is named after the part that it returns.
 macro_rules! part {
-    ($name:literal, $since:expr, $means:expr, $summary:literal, $result:literal) => {
+    ($name:literal, $means:expr, $summary:literal, $result:literal) => {
         FunctionInfo {
             name: $name,
             signatures: &[concat!($name, "(time) -> BIGINT")],
@@ -56,7 +54,6 @@ macro_rules! part {
             example: concat!($name, "('2024-12-31 08:30:15')"),
             result: $result,
             arguments: 1..=1,
-            since: $since,
             traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, $means),
             code: Code::Scalar(|call| part(call, $name)),
         }
@@ -71,7 +68,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "INTERVAL('1 year 2 seconds')",
         result: r#"{"months":12,"milliseconds":2000}"#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(interval),
     },
@@ -82,7 +78,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CAST(DATE_TRUNC('month', '2024-12-31 08:30') AS STRING)",
         result: r#""2024-12-01T00:00:00.000""#,
         arguments: 2..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TruncatedTime),
         code: Code::Scalar(truncate),
     },
@@ -93,7 +88,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIME_BUCKET(INTERVAL 5 MINUTES, 420000)",
         result: "300000",
         arguments: 2..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TruncatedTime),
         code: Code::Scalar(bucket),
     },
@@ -104,27 +98,20 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE_PART('isodow', '2024-12-31')",
         result: "2",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Part),
         code: Code::Scalar(named_part),
     },
-    part!("YEAR", Feature::SqlFunctions, Means::NamedPart, "The year.", "2024"),
-    part!("QUARTER", Feature::SqlFunctions, Means::Nothing, "The quarter, from 1 to 4.", "4"),
-    part!("MONTH", Feature::SqlFunctions, Means::NamedPart, "The month, from 1 to 12.", "12"),
-    part!("WEEK", Feature::SqlFunctions, Means::Nothing, "The ISO 8601 week, from 1 to 53.", "1"),
-    part!("DAY", Feature::SqlFunctions, Means::NamedPart, "The day of the month.", "31"),
-    part!("DAYOFYEAR", Feature::SqlFunctions, Means::Nothing, "The day of the year.", "366"),
-    part!(
-        "DAYOFWEEK",
-        Feature::SqlFunctions,
-        Means::Nothing,
-        "The day of the week: Sunday is 0, and Saturday is 6.",
-        "2"
-    ),
-    part!("ISODOW", Feature::SqlFunctions, Means::Nothing, "The day of the week: Monday is 1, and Sunday is 7.", "2"),
-    part!("HOUR", Feature::SqlFunctions, Means::NamedPart, "The hour, from 0 to 23.", "8"),
-    part!("MINUTE", Feature::SqlFunctions, Means::NamedPart, "The minute.", "30"),
-    part!("SECOND", Feature::SqlFunctions, Means::NamedPart, "The second, without its fraction.", "15"),
+    part!("YEAR", Means::NamedPart, "The year.", "2024"),
+    part!("QUARTER", Means::Nothing, "The quarter, from 1 to 4.", "4"),
+    part!("MONTH", Means::NamedPart, "The month, from 1 to 12.", "12"),
+    part!("WEEK", Means::Nothing, "The ISO 8601 week, from 1 to 53.", "1"),
+    part!("DAY", Means::NamedPart, "The day of the month.", "31"),
+    part!("DAYOFYEAR", Means::Nothing, "The day of the year.", "366"),
+    part!("DAYOFWEEK", Means::Nothing, "The day of the week: Sunday is 0, and Saturday is 6.", "2"),
+    part!("ISODOW", Means::Nothing, "The day of the week: Monday is 1, and Sunday is 7.", "2"),
+    part!("HOUR", Means::NamedPart, "The hour, from 0 to 23.", "8"),
+    part!("MINUTE", Means::NamedPart, "The minute.", "30"),
+    part!("SECOND", Means::NamedPart, "The second, without its fraction.", "15"),
     FunctionInfo {
         name: "EPOCH",
         signatures: &["EPOCH(time) -> DOUBLE"],
@@ -132,7 +119,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "EPOCH(INTERVAL '1 minute 500 ms')",
         result: "60.5",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::NamedPart),
         code: Code::Scalar(seconds),
     },
@@ -143,7 +129,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DAYNAME('2024-12-31')",
         result: r#""Tuesday""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| name(call, "EEEE")),
     },
@@ -154,7 +139,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MONTHNAME('2024-12-31')",
         result: r#""December""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| name(call, "MMMM")),
     },
@@ -165,7 +149,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE(86400000)",
         result: "1",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| day(call, |date| date)),
     },
@@ -176,7 +159,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LAST_DAY('1970-01-05')",
         result: "30",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| day(call, Date::last_of_month)),
     },
@@ -187,7 +169,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAKE_DATE(1970, 2, 1)",
         result: "31",
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::LocalTime),
         code: Code::Scalar(make_date),
     },
@@ -198,7 +179,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATEDIFF(YEAR, '2024-12-31', '2025-01-01')",
         result: "1",
         arguments: 2..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Distance),
         code: Code::Scalar(|call| difference(call, Interval::starts_between)),
     },
@@ -209,7 +189,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESTAMPDIFF(YEAR, '2024-12-31', '2025-01-01')",
         result: "0",
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Distance),
         code: Code::Scalar(|call| difference(call, Interval::fits_between)),
     },
@@ -220,7 +199,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESTAMPADD(MINUTES, 2, FROM_UNIXTIME(0))",
         result: "120000",
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Timestamp, 1)),
     },
@@ -231,7 +209,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESTAMPSUB(SECONDS, 1, FROM_UNIXTIME(5000))",
         result: "4000",
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Timestamp, -1)),
     },
@@ -242,7 +219,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATEADD(DAYS, 2, DATE '1970-01-01')",
         result: "2",
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Date, 1)),
     },
@@ -253,7 +229,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATESUB(MONTH, 1, DATE '1970-02-01')",
         result: "0",
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Date, -1)),
     },
@@ -264,7 +239,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMEADD(MINUTES, 2, TIME '23:59')",
         result: "60000",
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| add(call, &Type::Time, 1)),
     },
@@ -275,7 +249,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESUB(HOURS, 1, TIME '01:00:01')",
         result: "1000",
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| add(call, &Type::Time, -1)),
     },
@@ -286,7 +259,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE_ADD(0, INTERVAL 1 SECOND)",
         result: "1000",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| add_interval(call, 1)),
     },
@@ -297,7 +269,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE_SUB(5000, INTERVAL 1 SECOND)",
         result: "4000",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| add_interval(call, -1)),
     },
@@ -308,7 +279,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CAST(CONVERT_TZ('2024-12-31 08:30', 'UTC', '+02:00') AS TIME)",
         result: "37800000",
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::ConvertedTime),
         code: Code::Scalar(convert_zone),
     },
@@ -468,13 +438,6 @@ fn convert_zone(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 /// The first argument.
 fn unit(call: &mut Call<'_>) -> Result<Prepared<Interval>, SqlError> {
-    if let Some(Value::String(word)) = call.constant(0)
-        && !UNITS
-            .iter()
-            .any(|(name, _)| name.trim_end_matches('S').eq_ignore_ascii_case(word.trim_end_matches(['S', 's'])))
-    {
-        call.needs.add(Feature::SqlFunctions);
-    }
     Prepared::new(call, 0, "the unit is unknown", |word| Interval::of_unit(word).ok_or_else(|| UNKNOWN_UNIT.to_owned()))
 }
 

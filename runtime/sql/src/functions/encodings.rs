@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use levada_model::{Feature, json, parse_base64};
+use levada_model::{json, parse_base64};
 use md5::{Digest, Md5};
 use sha2::Sha256;
 
@@ -26,7 +26,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_BYTES('cafe', 'hex')",
         result: r#""yv4=""#,
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_bytes),
     },
@@ -37,7 +36,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FROM_BYTES(TO_BYTES('Hi', 'utf8'), 'hex')",
         result: r#""4869""#,
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(from_bytes),
     },
@@ -48,7 +46,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ENCODE('Hi!', 'utf8', 'base64')",
         result: r#""SGkh""#,
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(encode),
     },
@@ -59,7 +56,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MD5('abc')",
         result: r#""900150983cd24fb0d6963f7d28e17f72""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(hash::<Md5>),
     },
@@ -70,7 +66,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SHA256('abc')",
         result: r#""ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad""#,
         arguments: 1..=1,
-        since: Feature::SqlSha256,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(hash::<Sha256>),
     },
@@ -81,7 +76,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r#"EXTRACTJSONFIELD('{"a":[{"b":7}]}', '$.a[0].b')"#,
         result: r#""7""#,
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(extract_json_field),
     },
@@ -92,7 +86,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_JSON_STRING(ARRAY[1, 2])",
         result: r#""[1,2]""#,
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_json_string),
     },

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use levada_model::{Feature, json};
+use levada_model::json;
 
 use super::arrays::ElementTest;
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
@@ -27,7 +27,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "IS_JSON_STRING('[1,')",
         result: "false",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(is_json),
     },
@@ -38,7 +37,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_ARRAY_LENGTH('[1, [2, 3]]')",
         result: "2",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| {
             of_json(call, '[', Type::Int, |array| Value::Int(json::elements(array).count() as i64))
@@ -51,7 +49,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_ARRAY_CONTAINS('[1, 2]', 2)",
         result: "true",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(contains),
     },
@@ -62,7 +59,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_ITEMS('[1, [2, 3]]')",
         result: r#"["1","[2,3]"]"#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_json(call, '[', Type::Array(Type::String.into()), items)),
     },
@@ -73,7 +69,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r#"JSON_KEYS('{"b":1,"a":2}')"#,
         result: r#"["b","a"]"#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_json(call, '{', Type::Array(Type::String.into()), keys)),
     },
@@ -84,7 +79,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r#"JSON_RECORDS('{"a":"x","b":[1]}')"#,
         result: r#"{"a":"x","b":"[1]"}"#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_json(call, '{', Type::Map(Type::String.into()), records)),
     },
@@ -95,7 +89,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_CONCAT('[1, 2]', '3')",
         result: r#""[1,2,3]""#,
         arguments: 1..=MANY,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(concat),
     },
@@ -106,7 +99,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PARSE_JSON('[1, 2]')",
         result: "[1,2]",
         arguments: 1..=1,
-        since: Feature::SqlJsonValues,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(parse),
     },
@@ -117,7 +109,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r#"JSONB_CONCAT('{"a": 1}', '{"b": 2}')"#,
         result: r#"{"a":1,"b":2}"#,
         arguments: 2..=2,
-        since: Feature::SqlJsonValues,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|_| Ok(Function::new(Type::Json, |args| concat_json([args.some(0)?, args.some(1)?], args)))),
     },
@@ -128,7 +119,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONCAT_VALUES(ARRAY[1], 2)",
         result: "[1,2]",
         arguments: 2..=2,
-        since: Feature::SqlJsonValues,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|_| Ok(Function::new(Type::Json, concat_values))),
     },

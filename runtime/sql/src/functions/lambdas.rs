@@ -1,7 +1,5 @@
 //! Functions that apply a lambda to each element of an array, or to each key and value of a map.
 
-use levada_model::Feature;
-
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes};
 use crate::call::{Call, Function};
@@ -20,7 +18,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TRANSFORM(ARRAY[1, 2], x => x * 10)",
         result: "[10,20]",
         arguments: 2..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(transform),
     },
@@ -34,7 +31,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FILTER(ARRAY[1, 2, 3], x => x > 1)",
         result: "[2,3]",
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(filter),
     },
@@ -45,7 +41,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REDUCE(ARRAY[1, 2, 3], 0, (s, x) => s + x)",
         result: "6",
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(reduce),
     },

@@ -2,8 +2,6 @@
 
 use std::f64::consts::PI;
 
-use levada_model::Feature;
-
 use super::prepared::Prepared;
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, expect_types};
@@ -22,7 +20,7 @@ const EARTH_RADIUS_MILES: f64 = 3_959.0;
 
 /// The entry for a function from one `DOUBLE` to another.
 macro_rules! of_double {
-    ($name:literal, $since:expr, $function:expr, $summary:literal, $argument:literal => $result:literal) => {
+    ($name:literal, $function:expr, $summary:literal, $argument:literal => $result:literal) => {
         FunctionInfo {
             name: $name,
             signatures: &[concat!($name, "(DOUBLE) -> DOUBLE")],
@@ -30,7 +28,6 @@ macro_rules! of_double {
             example: concat!($name, "(", $argument, ")"),
             result: $result,
             arguments: 1..=1,
-            since: $since,
             traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
             code: Code::Scalar(|call| of_one(call, $function)),
         }
@@ -45,7 +42,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ABS(-2.5)",
         result: "2.5",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(abs),
     },
@@ -56,7 +52,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SIGN(-2.5)",
         result: "-1",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(sign),
     },
@@ -67,7 +62,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ROUND(2.675, 2)",
         result: "2.68",
         arguments: 1..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(|call| round(call, Rounding::Nearest)),
     },
@@ -78,7 +72,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TRUNC(12345.67, -3)",
         result: "12000",
         arguments: 1..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(|call| round(call, Rounding::TowardZero)),
     },
@@ -89,7 +82,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FLOOR(-2.5)",
         result: "-3",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(|call| round(call, Rounding::Floor)),
     },
@@ -100,7 +92,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CEIL(2.1)",
         result: "3",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(|call| round(call, Rounding::Ceiling)),
     },
@@ -111,16 +102,15 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MOD(-7, 2)",
         result: "-1",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(remainder),
     },
-    of_double!("SQRT", Feature::Sql, f64::sqrt, "The square root.", "6.25" => "2.5"),
-    of_double!("CBRT", Feature::SqlFunctions, f64::cbrt, "The cube root.", "-8" => "-2.0"),
-    of_double!("EXP", Feature::Sql, f64::exp, "e raised to the given power.", "0" => "1.0"),
-    of_double!("LN", Feature::Sql, f64::ln, "The natural logarithm.", "1" => "0.0"),
-    of_double!("LOG2", Feature::SqlFunctions, f64::log2, "The base-2 logarithm.", "8" => "3.0"),
-    of_double!("LOG10", Feature::SqlFunctions, f64::log10, "The base-10 logarithm.", "100" => "2.0"),
+    of_double!("SQRT", f64::sqrt, "The square root.", "6.25" => "2.5"),
+    of_double!("CBRT", f64::cbrt, "The cube root.", "-8" => "-2.0"),
+    of_double!("EXP", f64::exp, "e raised to the given power.", "0" => "1.0"),
+    of_double!("LN", f64::ln, "The natural logarithm.", "1" => "0.0"),
+    of_double!("LOG2", f64::log2, "The base-2 logarithm.", "8" => "3.0"),
+    of_double!("LOG10", f64::log10, "The base-10 logarithm.", "100" => "2.0"),
     FunctionInfo {
         name: "LOG",
         signatures: &["LOG([base DOUBLE,] DOUBLE) -> DOUBLE"],
@@ -128,7 +118,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LOG(2, 1024)",
         result: "10.0",
         arguments: 1..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(log),
     },
@@ -139,7 +128,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "POWER(2, 10)",
         result: "1024.0",
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_two(call, f64::powf)),
     },
@@ -150,28 +138,27 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PI()",
         result: "3.141592653589793",
         arguments: 0..=0,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|_| Ok(Function::new(Type::Double, |_| Ok(Value::Double(PI))))),
     },
     of_double!(
-        "RADIANS", Feature::SqlFunctions, f64::to_radians, "The angle converted from degrees to radians.",
+        "RADIANS", f64::to_radians, "The angle converted from degrees to radians.",
         "180" => "3.141592653589793"
     ),
     of_double!(
-        "DEGREES", Feature::SqlFunctions, f64::to_degrees, "The angle converted from radians to degrees.",
+        "DEGREES", f64::to_degrees, "The angle converted from radians to degrees.",
         "PI()" => "180.0"
     ),
-    of_double!("SIN", Feature::SqlFunctions, f64::sin, "The sine of an angle in radians.", "PI() / 2" => "1.0"),
-    of_double!("COS", Feature::SqlFunctions, f64::cos, "The cosine.", "PI()" => "-1.0"),
-    of_double!("TAN", Feature::SqlFunctions, f64::tan, "The tangent.", "0" => "0.0"),
-    of_double!("COT", Feature::SqlFunctions, |angle| angle.tan().recip(), "The cotangent.", "ATAN(1e-3)" => "1000.0"),
+    of_double!("SIN", f64::sin, "The sine of an angle in radians.", "PI() / 2" => "1.0"),
+    of_double!("COS", f64::cos, "The cosine.", "PI()" => "-1.0"),
+    of_double!("TAN", f64::tan, "The tangent.", "0" => "0.0"),
+    of_double!("COT", |angle| angle.tan().recip(), "The cotangent.", "ATAN(1e-3)" => "1000.0"),
     of_double!(
-        "ASIN", Feature::SqlFunctions, f64::asin, "The inverse sine, in radians.",
+        "ASIN", f64::asin, "The inverse sine, in radians.",
         "1" => "1.5707963267948966"
     ),
-    of_double!("ACOS", Feature::SqlFunctions, f64::acos, "The inverse cosine, in radians.", "-1" => "3.141592653589793"),
-    of_double!("ATAN", Feature::SqlFunctions, f64::atan, "The inverse tangent, in radians.", "1" => "0.7853981633974483"),
+    of_double!("ACOS", f64::acos, "The inverse cosine, in radians.", "-1" => "3.141592653589793"),
+    of_double!("ATAN", f64::atan, "The inverse tangent, in radians.", "1" => "0.7853981633974483"),
     FunctionInfo {
         name: "ATAN2",
         signatures: &["ATAN2(y DOUBLE, x DOUBLE) -> DOUBLE"],
@@ -179,13 +166,12 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ATAN2(0, -1)",
         result: "3.141592653589793",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_two(call, f64::atan2)),
     },
-    of_double!("SINH", Feature::SqlFunctions, f64::sinh, "The hyperbolic sine.", "0" => "0.0"),
-    of_double!("COSH", Feature::SqlFunctions, f64::cosh, "The hyperbolic cosine.", "0" => "1.0"),
-    of_double!("TANH", Feature::SqlFunctions, f64::tanh, "The hyperbolic tangent.", "100" => "1.0"),
+    of_double!("SINH", f64::sinh, "The hyperbolic sine.", "0" => "0.0"),
+    of_double!("COSH", f64::cosh, "The hyperbolic cosine.", "0" => "1.0"),
+    of_double!("TANH", f64::tanh, "The hyperbolic tangent.", "100" => "1.0"),
     FunctionInfo {
         name: "GEO_DISTANCE",
         signatures: &["GEO_DISTANCE(lat1, lon1, lat2, lon2 [, unit STRING]) -> DOUBLE"],
@@ -193,7 +179,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ROUND(GEO_DISTANCE(38.72, -9.14, 32.65, -16.91))",
         result: "973",
         arguments: 4..=5,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(geo_distance),
     },
@@ -201,7 +186,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
 
 fn abs(call: &mut Call<'_>) -> Result<Function, SqlError> {
     if call.operands[0].is_interval() {
-        call.needs.add(Feature::SqlIntervals);
         return Ok(Function::new(INTERVAL.clone(), |args| {
             let interval = args.interval(0)?;
             Ok(interval.repeated(interval.total_ms()?.signum())?.value())

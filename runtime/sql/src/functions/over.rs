@@ -1,8 +1,6 @@
 //! The descriptions of the functions that need `OVER`. Their examples are for four rows, in which `x` is 3, 1, NULL and
 //! 3, and give the values of the rows in the order of `x`. Not here: their code (`over`).
 
-use levada_model::Feature;
-
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, find};
 use crate::error::{Span, SqlError};
@@ -16,7 +14,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ROW_NUMBER() OVER (ORDER BY x)",
         result: "[1,2,3,4]",
         arguments: 0..=0,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Over(OverFunction::Rank),
     },
@@ -27,7 +24,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "RANK() OVER (ORDER BY x)",
         result: "[1,2,2,4]",
         arguments: 0..=0,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Over(OverFunction::Rank),
     },
@@ -38,7 +34,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DENSE_RANK() OVER (ORDER BY x)",
         result: "[1,2,2,3]",
         arguments: 0..=0,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Over(OverFunction::Rank),
     },
@@ -49,7 +44,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PERCENT_RANK() OVER (ORDER BY x IS NULL)",
         result: "[0.0,0.0,0.0,1.0]",
         arguments: 0..=0,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Over(OverFunction::PercentRank),
     },
@@ -60,7 +54,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CUME_DIST() OVER (ORDER BY x)",
         result: "[0.25,0.75,0.75,1.0]",
         arguments: 0..=0,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Over(OverFunction::CumeDist),
     },
@@ -71,7 +64,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "NTILE(3) OVER (ORDER BY x)",
         result: "[1,1,2,3]",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Over(OverFunction::Ntile),
     },
@@ -82,7 +74,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LAG(x) OVER (ORDER BY x)",
         result: "[null,1,3,3]",
         arguments: 1..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::FirstOrDefault),
         code: Code::Over(OverFunction::Lag),
     },
@@ -93,7 +84,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LEAD(x, 2, 0) OVER (ORDER BY x)",
         result: "[3,null,0,0]",
         arguments: 1..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::FirstOrDefault),
         code: Code::Over(OverFunction::Lead),
     },
@@ -104,7 +94,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FIRST_VALUE(x) OVER (ORDER BY x ROWS 1 PRECEDING)",
         result: "[1,1,3,3]",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Over(OverFunction::FirstValue),
     },
@@ -115,7 +104,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LAST_VALUE(x) OVER (ORDER BY x)",
         result: "[1,3,3,null]",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Over(OverFunction::LastValue),
     },
@@ -126,7 +114,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "NTH_VALUE(x, 2) OVER (ORDER BY x)",
         result: "[null,3,3,3]",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Over(OverFunction::NthValue),
     },

@@ -2,8 +2,6 @@
 
 mod search;
 
-use levada_model::{Feature, folded_chars};
-
 use super::prepared::Prepared;
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes, expect_types};
@@ -12,6 +10,7 @@ use crate::error::SqlError;
 use crate::limits::{SQL_REGEX_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::types::Type;
 use crate::value::{Failure, Value};
+use levada_model::folded_chars;
 use search::{Match, Regex};
 
 /// The work for each character of a class that ignores case.
@@ -26,7 +25,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r"REGEXP_EXTRACT('(\w+)@(\w+)', 'ana@example', 2)",
         result: r#""example""#,
         arguments: 2..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| extract(call, false)),
     },
@@ -37,7 +35,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r"REGEXP_EXTRACT_ALL('\d+', 'a1 b22')",
         result: r#"["1","22"]"#,
         arguments: 2..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| extract(call, true)),
     },
@@ -48,7 +45,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r"REGEXP_REPLACE('3 kg', '(\d+) kg', '$1000 g')",
         result: r#""3000 g""#,
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(replace),
     },
@@ -59,7 +55,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REGEXP_LIKE('a1', '[0-9]$')",
         result: "true",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::ByPattern, Means::Nothing),
         code: Code::Scalar(has_match),
     },

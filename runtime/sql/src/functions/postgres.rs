@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::mem;
 
-use levada_model::{Feature, json};
+use levada_model::json;
 use rust_decimal::Decimal;
 
 use super::arrays::{sorted_indexes, spend_comparisons, spend_sort};
@@ -29,7 +29,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_ANY(2, '<', ARRAY[1, NULL, 3])",
         result: "true",
         arguments: 3..=3,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::ByOperator, Means::Nothing),
         code: Code::Scalar(any),
     },
@@ -40,7 +39,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONTAINS_ALL(ARRAY[1, 2], ARRAY[2, 2])",
         result: "true",
         arguments: 2..=2,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::OneType, Compares::Equality, Means::Nothing),
         code: Code::Scalar(contains_all),
     },
@@ -51,7 +49,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONTAINS_ANY(ARRAY[1, NULL], ARRAY[2, NULL])",
         result: "false",
         arguments: 2..=2,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::OneType, Compares::Equality, Means::Nothing),
         code: Code::Scalar(|call| shares_elements(call, Wanted::Any)),
     },
@@ -62,7 +59,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CARDINALITY(ARRAY[ARRAY[1, 2], ARRAY[3, NULL]])",
         result: "4",
         arguments: 1..=1,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(cardinality),
     },
@@ -73,7 +69,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_UUID('A0EEBC999C0B4EF8BB6D6BB9BD380A11')",
         result: r#""a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11""#,
         arguments: 1..=1,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_uuid),
     },
@@ -84,7 +79,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_REAL(0.1)",
         result: "0.10000000149011612",
         arguments: 1..=1,
-        since: Feature::SqlPostgresForms,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_one(call, |number| f64::from(number as f32))),
     },
@@ -95,7 +89,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_NUMERIC('2.9999999999999996')",
         result: "2.9999999999999",
         arguments: 1..=1,
-        since: Feature::SqlPostgresForms,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_numeric),
     },
@@ -106,7 +99,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_CONTAINER(ARRAY[1], '{')",
         result: "null",
         arguments: 2..=2,
-        since: Feature::SqlPostgresForms,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(container),
     },
@@ -117,7 +109,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_JSON(TIMESTAMP '2026-01-31 12:00')",
         result: r#""2026-01-31T12:00:00+00:00""#,
         arguments: 1..=1,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Json),
         code: Code::Scalar(|_| Ok(Function::new(Type::Json, |args| with_texts(args.value(0))))),
     },
@@ -128,7 +119,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_BUILD_OBJECT('id', 7, 'note', NULL)",
         result: r#"{"id":7,"note":null}"#,
         arguments: 0..=MANY,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Json),
         code: Code::Scalar(build_object),
     },
@@ -139,7 +129,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_BUILD_ARRAY(7, 'a', NULL)",
         result: r#"[7,"a",null]"#,
         arguments: 0..=MANY,
-        since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Json),
         code: Code::Scalar(build_array),
     },

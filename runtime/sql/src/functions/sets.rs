@@ -2,8 +2,6 @@
 
 use std::cmp::Ordering;
 
-use levada_model::Feature;
-
 use super::arrays::{sorted_indexes, spend_sort};
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes};
@@ -24,7 +22,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_DISTINCT(ARRAY[2, 1, 2])",
         result: "[2,1]",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(|call| combine(call, |_, _| true)),
     },
@@ -35,7 +32,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_UNION(ARRAY[2, 1, 2], ARRAY[3, 1])",
         result: "[2,1,3]",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| combine(call, |_, _| true)),
     },
@@ -46,7 +42,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_INTERSECT(ARRAY[2, 1, 2], ARRAY[3, 2])",
         result: "[2]",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| combine(call, |in_first, in_second| in_first && in_second)),
     },
@@ -57,7 +52,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_EXCEPT(ARRAY[2, 1, 2], ARRAY[3, 1])",
         result: "[2]",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| combine(call, |_, in_second| !in_second)),
     },
@@ -68,7 +62,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_CUBE(ARRAY[1, NULL])",
         result: "[[null,null],[1,null]]",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(cube),
     },
@@ -79,7 +72,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "GENERATE_SERIES(1, 7, 3)",
         result: "[1,4,7]",
         arguments: 2..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(series),
     },
@@ -93,7 +85,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "GENERATE_ARRAY(0, 25, 10)",
         result: "[0,10,20]",
         arguments: 2..=3,
-        since: Feature::SqlSeries,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Series),
         code: Code::Scalar(generate),
     },

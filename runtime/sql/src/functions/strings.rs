@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use levada_model::Feature;
 use memchr::memmem;
 
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
@@ -21,7 +20,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LEN('Câmara')",
         result: "6",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(length),
     },
@@ -32,7 +30,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LENGTH('')",
         result: "0",
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(length),
     },
@@ -43,7 +40,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "UCASE('Câmara')",
         result: r#""CÂMARA""#,
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_uppercase)),
     },
@@ -54,7 +50,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "UPPER('eu')",
         result: r#""EU""#,
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_uppercase)),
     },
@@ -65,7 +60,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LCASE('CÂMARA')",
         result: r#""câmara""#,
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_lowercase)),
     },
@@ -76,7 +70,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LOWER('EU')",
         result: r#""eu""#,
         arguments: 1..=1,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_lowercase)),
     },
@@ -87,7 +80,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "INITCAP('são VICENTE')",
         result: r#""São Vicente""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, capitalize)),
     },
@@ -98,7 +90,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REVERSE('abc')",
         result: r#""cba""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, |text| text.chars().rev().collect())),
     },
@@ -109,7 +100,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REPEAT('ab', 2)",
         result: r#""abab""#,
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(repeat),
     },
@@ -120,7 +110,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CHR(75)",
         result: r#""K""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(character),
     },
@@ -131,7 +120,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ASCII('K')",
         result: "75",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(code_point),
     },
@@ -142,7 +130,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SUBSTRING('stream', 2, 4)",
         result: r#""trea""#,
         arguments: 2..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(substring),
     },
@@ -153,7 +140,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONCAT('a', NULL, 'b')",
         result: r#""ab""#,
         arguments: 1..=MANY,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| concat(call, false)),
     },
@@ -164,7 +150,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONCAT_WS('-', 'a', NULL, 'b')",
         result: r#""a-b""#,
         arguments: 2..=MANY,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| concat(call, true)),
     },
@@ -175,7 +160,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REPLACE('a.b.c', '.', '/')",
         result: r#""a/b/c""#,
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(replace),
     },
@@ -186,7 +170,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "INSTR('banana', 'an', 3)",
         result: "4",
         arguments: 2..=4,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(instr),
     },
@@ -197,7 +180,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT('a,,b', ',')",
         result: r#"["a","","b"]"#,
         arguments: 2..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split),
     },
@@ -208,7 +190,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LPAD('42', 5, '0')",
         result: r#""00042""#,
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| pad(call, true)),
     },
@@ -219,7 +200,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "RPAD('ab', 5, '.:')",
         result: r#""ab.:.""#,
         arguments: 3..=3,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| pad(call, false)),
     },
@@ -361,7 +341,6 @@ fn substring(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn concat(call: &mut Call<'_>, has_separator: bool) -> Result<Function, SqlError> {
     for operand in &mut call.operands {
         if operand.ty().is_number() || operand.ty().is_time() || *operand.ty() == Type::Boolean {
-            operand.need(Feature::SqlConversions);
             operand.cast(&Type::String)?;
         }
     }

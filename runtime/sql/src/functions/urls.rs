@@ -1,6 +1,5 @@
 //! Functions of URLs. They divide a URL as RFC 3986 does, and never change the case or the dots of a part.
 
-use levada_model::Feature;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
@@ -15,7 +14,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 
 /// The entry for a function that returns a part of a URL.
 macro_rules! url_part {
-    ($name:literal, $since:expr, $part:expr, $summary:literal, $url:literal => $result:literal) => {
+    ($name:literal, $part:expr, $summary:literal, $url:literal => $result:literal) => {
         FunctionInfo {
             name: $name,
             signatures: &[concat!($name, "(STRING) -> STRING")],
@@ -23,7 +22,6 @@ macro_rules! url_part {
             example: concat!($name, "('", $url, "')"),
             result: $result,
             arguments: 1..=1,
-            since: $since,
             traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
             code: Code::Scalar(|call| extract(call, $part)),
         }
@@ -32,11 +30,11 @@ macro_rules! url_part {
 
 pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     url_part!(
-        "URL_EXTRACT_PROTOCOL", Feature::SqlFunctions, |url| url.protocol, "The scheme.",
+        "URL_EXTRACT_PROTOCOL", |url| url.protocol, "The scheme.",
         "https://example.com" => r#""https""#
     ),
     url_part!(
-        "URL_EXTRACT_HOST", Feature::SqlFunctions, |url| url.host, "The host.",
+        "URL_EXTRACT_HOST", |url| url.host, "The host.",
         "//ana@example.com:80/" => r#""example.com""#
     ),
     FunctionInfo {
@@ -46,12 +44,11 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "URL_EXTRACT_PORT('//example.com:8080')",
         result: "8080",
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(port),
     },
     url_part!(
-        "URL_EXTRACT_PATH", Feature::SqlFunctions, |url| url.path, "The path, which can be empty.",
+        "URL_EXTRACT_PATH", |url| url.path, "The path, which can be empty.",
         "//example.com/a/b?c" => r#""/a/b""#
     ),
     FunctionInfo {
@@ -61,12 +58,11 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "URL_EXTRACT_QUERY('/?a=1%202&b')",
         result: r#""a=1 2&b""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(query),
     },
     url_part!(
-        "URL_EXTRACT_FRAGMENT", Feature::SqlFunctions, |url| url.fragment, "The fragment, which follows `#`.",
+        "URL_EXTRACT_FRAGMENT", |url| url.fragment, "The fragment, which follows `#`.",
         "/a#top" => r#""top""#
     ),
     FunctionInfo {
@@ -76,7 +72,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "URL_EXTRACT_PARAMETER('/?a=1&b=2', 'b')",
         result: r#""2""#,
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(parameter),
     },
@@ -87,7 +82,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "URL_ENCODE_PARAM('a b&c')",
         result: r#""a+b%26c""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(encode),
     },
@@ -98,7 +92,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "URL_DECODE_PARAM('a+b%26c')",
         result: r#""a b&c""#,
         arguments: 1..=1,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(decode),
     },

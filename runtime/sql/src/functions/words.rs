@@ -3,8 +3,6 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use levada_model::Feature;
-
 use super::strings::at_least_zero;
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes, expect_types, spend_search};
@@ -21,7 +19,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TRIM(' a b ')",
         result: r#""a b""#,
         arguments: 1..=2,
-        since: Feature::Sql,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| trim(call, Ends::Both)),
     },
@@ -32,7 +29,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LTRIM('00420', '0')",
         result: r#""420""#,
         arguments: 1..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| trim(call, Ends::Start)),
     },
@@ -43,7 +39,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "RTRIM('/a/', '/')",
         result: r#""/a""#,
         arguments: 1..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| trim(call, Ends::End)),
     },
@@ -54,7 +49,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LEFT('stream', 3)",
         result: r#""str""#,
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| end(call, true)),
     },
@@ -65,7 +59,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "RIGHT('stream', -2)",
         result: r#""ream""#,
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| end(call, false)),
     },
@@ -76,7 +69,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SUBSTR('stream', 0, 3)",
         result: r#""st""#,
         arguments: 2..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(substring),
     },
@@ -87,7 +79,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT_PART('a/b/c', '/', 2)",
         result: r#""b""#,
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split_part),
     },
@@ -98,7 +89,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT_INDEX('a/b/c', '/', 2)",
         result: r#""c""#,
         arguments: 3..=3,
-        since: Feature::SqlDialectFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split_index),
     },
@@ -109,7 +99,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT_TO_MAP('a=1;b=2', ';', '=')",
         result: r#"{"a":"1","b":"2"}"#,
         arguments: 3..=3,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split_to_map),
     },
@@ -120,7 +109,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STRPOS('banana', 'an')",
         result: "2",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(position),
     },
@@ -131,7 +119,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONTAINS('banana', 'nan')",
         result: "true",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| test(call, |text, part| text.contains(part))),
     },
@@ -142,7 +129,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STARTS_WITH('banana', 'nan')",
         result: "false",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| test(call, |text, part| text.starts_with(part))),
     },
@@ -153,7 +139,6 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ENDS_WITH('banana', 'na')",
         result: "true",
         arguments: 2..=2,
-        since: Feature::SqlFunctions,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| test(call, |text, part| text.ends_with(part))),
     },
@@ -167,9 +152,6 @@ enum Ends {
 }
 
 fn trim(call: &mut Call<'_>, ends: Ends) -> Result<Function, SqlError> {
-    if call.len() == 2 {
-        call.needs.add(Feature::SqlFunctions);
-    }
     expect_types(call, 0, &[Type::String, Type::String])?;
     Ok(Function::new(Type::String, move |args| {
         let text = args.text(0)?;

@@ -14,15 +14,6 @@ use crate::types::Type;
 /// What exists. Each name is exact: the planner matches case and makes suggestions, from the lists.
 pub trait Catalog {
     fn declaration(&self, name: &str) -> Option<Declaration>;
-    /// What the columns of a declaration mean that has no [`Declaration::selected`]. [`review`](super::review) finds
-    /// that out.
-    fn earlier_meanings(&self, _name: &str) -> ColumnMeanings {
-        ColumnMeanings::default()
-    }
-    /// Whether [`review`](super::review) finds that the query of a declaration has computed wrong values.
-    fn has_wrong_rows(&self, _name: &str) -> bool {
-        false
-    }
     /// The `CREATE VIEW` statement of the view.
     fn view(&self, _name: &str) -> Option<String> {
         None
@@ -46,10 +37,6 @@ pub trait Catalog {
     }
     /// Whether a processor has this name.
     fn has_processor(&self, name: &str) -> bool;
-    /// Whether all nodes know the logical types of Kafka Connect.
-    fn has_connect_types(&self) -> bool {
-        false
-    }
     /// The schema with the named id. Without an id, the latest version of the topic's subject, if the topic decodes
     /// that.
     ///
@@ -114,11 +101,10 @@ pub struct Declaration {
     pub row: ProcessorRow,
     /// `SOURCE`: statements cannot write it.
     pub is_read_only: bool,
-    /// Each declaration in a format with schemas has it. The metadata know by this member that older nodes cannot read
-    /// the text.
+    /// Each declaration in a format with schemas has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schemas: Option<NamedSchemas>,
-    /// A mirror has made it, or a query has and all nodes had feature level 15.
+    /// A mirror has made it, or a query that was planned with feature level 15 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selected: Option<Selected>,
 }
@@ -143,6 +129,7 @@ pub struct Selected {
 /// its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct OlderQuery {
+    /// Whether these rows may be wrong, unless the result has been rebuilt since.
     pub(super) has_wrong_rows: bool,
 }
 
@@ -206,6 +193,12 @@ impl FunctionDeclaration {
 }
 
 impl Declaration {
+    /// Whether the query of this stream or table began with the planner from before feature level 15, which computed
+    /// some expressions wrongly.
+    pub fn began_with_older_planner(&self) -> bool {
+        self.selected.as_ref().is_none_or(|selected| selected.older.is_some_and(|older| older.has_wrong_rows))
+    }
+
     /// Whether it is a table.
     pub fn is_table(&self) -> bool {
         self.row.kind == RowKindWord::Table
@@ -283,7 +276,7 @@ pub(super) fn older_query(name: &str, catalog: &dyn Catalog) -> Option<OlderQuer
     }
     match old.selected {
         Some(selected) => selected.older,
-        None => Some(OlderQuery { has_wrong_rows: catalog.has_wrong_rows(name) }),
+        None => Some(OlderQuery { has_wrong_rows: true }),
     }
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_api::{EmitWord, KeyFormatWord, RowFormat};
-use levada_model::{Feature, Needs};
 
 use super::catalog::{Catalog, Column};
 use super::clauses::temporal;
@@ -89,7 +88,6 @@ pub(super) struct Tree {
     pub(super) limit: Option<u64>,
     /// The trees of [`QueryPlan::memberships`](super::QueryPlan::memberships).
     pub(super) memberships: Vec<Tree>,
-    pub(super) needs: Needs,
     pub(super) views: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
@@ -126,10 +124,6 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub(super) fn need(&self, feature: Feature) {
-        self.notes.needs.borrow_mut().add(feature);
-    }
-
     /// Whether the query can check its values as it runs, to give advice. The documents of a persistent query must stay
     /// as they are, and the bearer of a ticket gets no advice.
     pub(super) fn can_advise(&self) -> bool {
@@ -161,7 +155,6 @@ impl<'a> Planner<'a> {
     fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, BuildError> {
         self.emits_final = query.emit.is_some_and(|emit| emit.0 == EmitWord::Final);
         self.wish = wish;
-        self.notes.needs.get_mut().merge(query.needs);
         self.ticket = self.settings.page_params.map(|page_params| TicketValues::new(query, page_params));
         let known_tables = self.selected_tables.get_mut().len();
         let mut select = self.resolve(&Arc::new(query.clone()))?;
@@ -214,7 +207,6 @@ impl<'a> Planner<'a> {
             key_format: shape.key_format,
             has_new_key: !is_table && (has_new_text_key || !relation.keeps_keys()),
             sources: self.sources.take(),
-            needs: self.notes.needs.take(),
             views: query.views.clone(),
             warnings: self.warnings.take(),
             mode: self.mode,
@@ -273,7 +265,6 @@ impl<'a> Planner<'a> {
             format: RowFormat::default(),
             limit: None,
             memberships: Vec::new(),
-            needs: Needs::default(),
             views: Vec::new(),
             warnings: Vec::new(),
             relation,

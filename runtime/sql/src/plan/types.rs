@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_api::{ProcessorDocument, ProcessorRow, RowKindWord, SinkSchema};
 use levada_extension::CallSection;
-use levada_model::{Needs, SchemaType, Timestamp};
+use levada_model::{SchemaType, Timestamp};
 use serde_json::value::RawValue;
 
 use super::catalog::{Column, Declaration, FunctionDeclaration};
@@ -50,9 +50,6 @@ pub struct Settings<'a> {
     pub is_live: bool,
     /// Each of the [`topics_to_sample`](super::topics_to_sample), with the fields of its last records.
     pub sampled_fields: &'a [(String, Vec<String>)],
-    /// Whether the cluster has a node that cannot run a persistent query with `decodes_payload`, or with the
-    /// `timestamp` of a sink.
-    pub has_older_node: bool,
 }
 
 /// What a statement asks for.
@@ -223,8 +220,6 @@ pub struct PersistentQuery {
     pub stages: Vec<Stage>,
     /// One for each name after `FROM` and `JOIN`.
     pub sources: Vec<QuerySource>,
-    /// The features that the query needs, as in a [`QueryPlan`].
-    pub needs: Needs,
     /// The views that it reads, also through other views.
     pub views: Vec<String>,
     /// The query's [warnings](Plan::warnings).
@@ -315,8 +310,6 @@ pub struct QueryPlan {
     /// The inner queries that select the customers of a ticket, each with one column. They run first, in this order.
     /// After each one, the statement needs a new plan, with its values in [`Settings::members`].
     pub memberships: Vec<QueryPlan>,
-    /// What a node needs to plan the same text, if it knows views.
-    pub needs: Needs,
     /// The value of `NOW()`, if it is bounded.
     pub now: Timestamp,
     /// The live plan, which is empty unless the query [is live](Settings::is_live).

@@ -2,7 +2,7 @@
 
 use levada_api::{CallStep, ProcessorStep};
 use levada_extension::{CallBatch, CallRecord, EmittedPart, MalformedRecord, SectionWriter, Verdict};
-use levada_model::{Feature, Needs, json};
+use levada_model::json;
 
 use super::chain::{Columns, RowChain};
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
@@ -14,7 +14,7 @@ use crate::error::SqlError;
 use crate::faults::{Faults, excerpt};
 use crate::formats::invalid;
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::syntax::{ExprKind, Name, PartParser};
+use crate::syntax::{ExprKind, Name, parse_expression, parse_expressions, parse_type};
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -39,11 +39,10 @@ impl RowCall {
             return Err(invalid(format!("the column {} is there twice: rename one", Name::exact(&call.column))));
         }
         let mut chain = RowChain::of_rows(columns);
-        let mut list = PartParser(&mut chain.needs).expressions(&call.arguments)?;
+        let mut list = parse_expressions(&call.arguments)?;
         let mut condition = None;
         if let Some(when) = &call.when {
-            chain.needs.add(Feature::SqlModuleCalls);
-            let when = PartParser(&mut chain.needs).expression(when)?;
+            let when = parse_expression(when)?;
             let bound = bind_as(&when, &Type::Boolean, &mut chain)?;
             condition = Some(chain.compute(vec![bound]).start);
             // An argument may fail for the other rows, which would give a warning.
@@ -54,16 +53,11 @@ impl RowCall {
         }
         let list = list.iter().map(|argument| bind(argument, &mut chain)).collect::<Result<_, _>>()?;
         let slots = chain.compute(list);
-        let returns = PartParser(&mut chain.needs).sql_type(&call.returns)?;
+        let returns = parse_type(&call.returns)?;
         let arguments = chain.into_program(KeyEnd::Dropped, ValueEnd::Arguments(slots, condition), GroupEnd::None);
         let mut columns = columns.clone();
         columns.named.push((call.column.clone(), returns.clone()));
         Ok(Self { step, arguments, has_condition: condition.is_some(), column: call.column.clone(), returns, columns })
-    }
-
-    /// The features of its SQL.
-    pub fn needs(&self) -> Needs {
-        self.arguments.needs
     }
 
     /// The columns after it.

@@ -7,7 +7,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowKindWord, SelectStep};
-use levada_model::Needs;
 
 pub(crate) use self::scope::pseudo_column;
 use super::excess::may_have_excess;
@@ -17,7 +16,7 @@ use crate::error::SqlError;
 use crate::expression::Bound;
 use crate::faults::{WatchedDigits, excerpt};
 use crate::formats::{KeyLayout, Layout, ValueLayout, invalid};
-use crate::syntax::{ColumnRole, Name, PartParser, differs_only_by_case};
+use crate::syntax::{ColumnRole, Name, differs_only_by_case, parse_expression, parse_select_list};
 use crate::time_pattern::TimePattern;
 use crate::types::Type;
 
@@ -61,7 +60,6 @@ pub struct RowChain {
     implicit: Vec<(Column, bool)>,
     /// The arrays of the select list that is being bound; none where `EXPLODE` is not allowed.
     explodes: Option<Vec<(usize, Bound)>>,
-    pub(super) needs: Needs,
 }
 
 #[derive(Clone)]
@@ -109,10 +107,9 @@ impl RowChain {
     /// # Errors
     /// If the columns, the formats and the timestamp do not fit together.
     pub fn of_source(row: &ProcessorRow) -> Result<Self, SqlError> {
-        let Layout { columns, key, value, needs } = Layout::new(row)?;
+        let Layout { columns, key, value } = Layout::new(row)?;
         let is_text_key = key.format == KeyFormatWord::Text;
         let mut chain = Self::new(row.kind == RowKindWord::Table, Some(key));
-        chain.needs = needs;
         let mut keys = 0..;
         let mut values = 0..;
         for column in &columns {
@@ -189,13 +186,13 @@ impl RowChain {
     /// If its SQL is invalid for the columns.
     pub fn select(&mut self, step: usize, select: &SelectStep) -> Result<(), SqlError> {
         if let Some(condition) = &select.condition {
-            for filter in PartParser(&mut self.needs).expression(condition)?.into_filters() {
+            for filter in parse_expression(condition)?.into_filters() {
                 let filter = bind_as(&filter, &Type::Boolean, self)?;
                 self.operations.push(Operation::Filter(filter));
             }
         }
         if let Some(list) = &select.columns {
-            let items = PartParser(&mut self.needs).select_list(list)?;
+            let items = parse_select_list(list)?;
             self.project(&items)?;
         }
         self.operations.push(Operation::Passed(self.steps.len()));
@@ -298,7 +295,6 @@ impl RowChain {
             path: Vec::new(),
             implicit: Vec::new(),
             explodes: None,
-            needs: Needs::default(),
         }
     }
 

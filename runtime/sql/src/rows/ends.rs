@@ -117,19 +117,8 @@ impl RowChain {
         }
         // Each subscriber of a push query keeps its programs.
         self.operations.shrink_to_fit();
-        let Self { reader, operations, steps, slots, needs, .. } = self;
-        RowProgram {
-            reader,
-            slots: slots.len(),
-            operations,
-            steps,
-            key,
-            value,
-            group,
-            group_rows: None,
-            time: None,
-            needs,
-        }
+        let Self { reader, operations, steps, slots, .. } = self;
+        RowProgram { reader, slots: slots.len(), operations, steps, key, value, group, group_rows: None, time: None }
     }
 
     /// The columns that are written with a schema, with the names of its fields.

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use levada_model::Needs;
 use levada_model::json::{self, Choice, JsonError};
 
 use super::excess::{read_rest, subject_of_part, warn_of_cut_time};
@@ -39,8 +38,6 @@ pub(crate) struct RowDecoder {
     columns: Vec<(String, Type)>,
     /// For each column, whether an expression has named it.
     used: Vec<bool>,
-    /// The features of the expressions over its rows.
-    pub(crate) needs: Needs,
 }
 
 impl Fields {
@@ -93,7 +90,7 @@ impl Field {
 
 impl RowDecoder {
     pub(crate) fn new(columns: &[(String, Type)]) -> Self {
-        Self { columns: columns.to_vec(), used: vec![false; columns.len()], needs: Needs::default() }
+        Self { columns: columns.to_vec(), used: vec![false; columns.len()] }
     }
 
     /// Returns the name of each column that an expression has used, and `None` for the others.
@@ -166,10 +163,6 @@ impl RowDecoder {
 }
 
 impl Scope for RowDecoder {
-    fn note_needs(&mut self, needs: Needs) {
-        self.needs.merge(needs);
-    }
-
     fn resolve(&mut self, expr: &Expr, _: bool) -> Result<Option<(usize, Type)>, SqlError> {
         let ExprKind::Column { source: None, name } = &expr.kind else { return Ok(None) };
         let names = self.columns.iter().map(|column| &*column.0);

@@ -4,7 +4,6 @@
 //! have one text.
 
 use levada_api::{JoinSide, ProcessorJoin, RowKindWord, WindowBoundWord};
-use levada_model::{Feature, Needs};
 
 use super::calls::follow_steps;
 use super::chain::{Columns, RowChain};
@@ -17,7 +16,7 @@ use crate::expression::{Bound, Node};
 use crate::formats::{KeyLayout, invalid};
 use crate::intervals::INTERVAL;
 use crate::mixed_kinds::ValueUse;
-use crate::syntax::{Expr, Name, PartParser};
+use crate::syntax::{Expr, Name, parse_expressions};
 use crate::types::Type;
 
 pub struct RowJoin {
@@ -26,8 +25,6 @@ pub struct RowJoin {
     window_keys: [Vec<WindowBoundWord>; 2],
     key_types: Vec<Type>,
     columns: Columns,
-    /// The features of its own fields. The program of each side has them too.
-    needs: Needs,
 }
 
 impl RowJoin {
@@ -36,12 +33,8 @@ impl RowJoin {
     /// # Errors
     /// If a side is invalid, if the keys cannot be compared, or if both sides have a column of the same name.
     pub fn new(join: &ProcessorJoin) -> Result<Self, SqlError> {
-        let mut needs = Needs::default();
-        if join.keeps_left_time || !join.left.window_key.is_empty() || !join.right.window_key.is_empty() {
-            needs.add(Feature::Relations);
-        }
-        let (left_on, left_types, left) = check_side(&join.left, &mut needs)?;
-        let (right_on, right_types, right) = check_side(&join.right, &mut needs)?;
+        let (left_on, left_types, left) = check_side(&join.left)?;
+        let (right_on, right_types, right) = check_side(&join.right)?;
         if left_types.len() != right_types.len() || left_types.is_empty() {
             let left = left_types.len();
             let right = right_types.len();
@@ -65,7 +58,6 @@ impl RowJoin {
             window_keys: [join.left.window_key.clone(), join.right.window_key.clone()],
             key_types,
             columns: Columns { named, is_open: false, is_table, key, has_gaps: true },
-            needs,
         })
     }
 
@@ -74,7 +66,6 @@ impl RowJoin {
     /// # Errors
     /// If the chain is not that of the side.
     pub fn end_side(&self, is_right: bool, mut chain: RowChain) -> Result<RowProgram, SqlError> {
-        chain.needs.merge(self.needs);
         let Some(on) = &self.on[usize::from(is_right)] else {
             let key = chain.key.clone().ok_or_else(|| invalid("the side of the join has no key"))?;
             let bounds = self.window_keys[usize::from(is_right)].clone();
@@ -153,9 +144,9 @@ fn own_key_types<'a>(key: &'a KeyLayout, bounds: &'a [WindowBoundWord]) -> impl 
 /// The expressions of a side's key, their types, and the side's columns.
 type CheckedSide = (Option<Vec<Expr>>, Vec<Type>, Columns);
 
-fn check_side(side: &JoinSide, needs: &mut Needs) -> Result<CheckedSide, SqlError> {
+fn check_side(side: &JoinSide) -> Result<CheckedSide, SqlError> {
     let mut chain = follow_steps(RowChain::of_source(&side.row)?, &side.steps)?;
-    let on = side.on.as_deref().map(|on| PartParser(needs).expressions(on)).transpose()?;
+    let on = side.on.as_deref().map(|on| parse_expressions(on)).transpose()?;
     let columns = chain.columns();
     if columns.is_open {
         return Err(invalid(format!(

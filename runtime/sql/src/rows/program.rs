@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use levada_api::WindowBoundWord;
-use levada_model::{Needs, json};
+use levada_model::json;
 
 use super::fields::Fields;
 use super::group_rows::GroupRowEnd;
@@ -32,7 +32,6 @@ pub struct RowProgram {
     pub(super) group_rows: Option<GroupRowEnd>,
     /// The slot with the timestamp for the sink, and its pattern.
     pub(super) time: Option<(usize, Option<TimePattern>)>,
-    pub(super) needs: Needs,
 }
 
 /// How records are read.
@@ -180,11 +179,6 @@ impl Load {
 }
 
 impl RowProgram {
-    /// The features of its SQL.
-    pub fn needs(&self) -> Needs {
-        self.needs
-    }
-
     /// Estimates the size of the record for a row, without the names of its columns.
     pub(super) fn row_bytes(&self, slots: &[Value<'_>]) -> usize {
         if let Some(end) = &self.group_rows {

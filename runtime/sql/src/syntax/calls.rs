@@ -2,8 +2,6 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use levada_model::Feature;
-
 use super::lexer::TokenKind;
 use super::name::Name;
 use super::parser::Parser;
@@ -204,7 +202,6 @@ impl Parser<'_> {
     fn null_treatment(&mut self) -> Result<(), SqlError> {
         if self.is_at("RESPECT NULLS OVER") || self.is_at("RESPECT NULLS ) OVER") {
             self.take("RESPECT NULLS");
-            self.needs.add(Feature::SqlDefaultWords);
         }
         let remedy = "for the last value that is not NULL, write LATEST_BY_OFFSET(value) OVER (…)";
         self.reject(&[("IGNORE NULLS", ("IGNORE NULLS is", remedy))])

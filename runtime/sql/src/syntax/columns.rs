@@ -1,7 +1,6 @@
 //! The grammar of types, and of the columns of a declaration.
 
 use levada_api::echo;
-use levada_model::Feature;
 
 use super::name::Name;
 use super::parser::Parser;
@@ -26,7 +25,7 @@ const PLAIN_TYPES: [(&str, Type); 12] = [
     ("VARCHAR", Type::String),
 ];
 /// The names that other databases have for these types. A longer name comes before its start.
-const OTHER_NAMES: [(&str, Type); 20] = [
+const OTHER_NAMES: [(&str, Type); 22] = [
     ("BOOL", Type::Boolean),
     ("TINYINT", Type::Int),
     ("SMALLINT", Type::Int),
@@ -47,9 +46,9 @@ const OTHER_NAMES: [(&str, Type); 20] = [
     ("TIMESTAMPTZ", Type::Timestamp),
     ("TIMESTAMP_LTZ", Type::Timestamp),
     ("JSONB", Type::Json),
+    ("INT64", Type::BigInt),
+    ("FLOAT64", Type::Double),
 ];
-/// The other names of types that need [`Feature::SqlSizedTypes`].
-const SIZED_NAMES: [(&str, Type); 2] = [("INT64", Type::BigInt), ("FLOAT64", Type::Double)];
 /// What other databases have after the type of a column.
 const CONSTRAINTS: [(&str, (&str, &str)); 5] = [
     ("NOT NULL", ("NOT NULL is", "leave it out, and filter with IS NOT NULL, or let the topic require a schema")),
@@ -99,7 +98,7 @@ impl Parser<'_> {
             ColumnRole::Key
         } else if self.take("PRIMARY") {
             self.expect("KEY")?;
-            self.take_gated("NOT ENFORCED", Feature::SqlStandardForms);
+            self.take("NOT ENFORCED");
             ColumnRole::PrimaryKey
         } else if self.take("HEADERS") {
             ColumnRole::Headers
@@ -141,7 +140,7 @@ impl Parser<'_> {
 
     fn type_within(&mut self, levels: usize) -> Result<Type, SqlError> {
         let mut found = self.element_type(levels)?;
-        while self.take_gated("[ ]", Feature::SqlStandardForms) {
+        while self.take("[ ]") {
             if levels_of(&found) >= levels {
                 return Err(self.too_deep());
             }
@@ -158,7 +157,7 @@ impl Parser<'_> {
             Type::Array(self.type_within(inner)?.into())
         } else if self.take("MAP") {
             self.expect("<")?;
-            if !self.take_newer("TEXT") {
+            if !self.take("TEXT") {
                 self.choose(&[("STRING", ()), ("VARCHAR", ())])?;
             }
             self.expect(",")?;
@@ -167,7 +166,7 @@ impl Parser<'_> {
             return Ok(Type::Struct([].into()));
         } else if self.take("STRUCT") {
             Type::Struct(self.fields(inner)?.into())
-        } else if self.take("DECIMAL") || self.take_newer("NUMERIC") {
+        } else if self.take("DECIMAL") || self.take("NUMERIC") {
             return self.decimal();
         } else {
             return self.plain_type();
@@ -194,7 +193,6 @@ impl Parser<'_> {
     fn decimal(&mut self) -> Result<Type, SqlError> {
         let start = self.peek().span;
         if !self.take("(") {
-            self.needs.add(Feature::SqlSpellings);
             return Ok(DEFAULT_DECIMAL);
         }
         let precision = self.whole_number()?;
@@ -211,22 +209,18 @@ impl Parser<'_> {
 
     fn plain_type(&mut self) -> Result<Type, SqlError> {
         self.reject(&[("INTERVAL", ("the type INTERVAL is", "use a STRING, and read it with ::INTERVAL"))])?;
-        if let Some((_, found)) = SIZED_NAMES.into_iter().find(|(word, _)| self.take(word)) {
-            self.needs.add(Feature::SqlSizedTypes);
-            return Ok(found);
-        }
-        let other = OTHER_NAMES.into_iter().find(|(words, _)| self.take_newer(words));
+        let other = OTHER_NAMES.into_iter().find(|(words, _)| self.take(words));
         let Some((_, found)) = other.or_else(|| PLAIN_TYPES.into_iter().find(|(word, _)| self.take(word))) else {
             let plain = PLAIN_TYPES.map(|(word, _)| word);
             return Err(self.none_of(&[&plain[..], &["DECIMAL", "ARRAY", "MAP", "STRUCT"]].concat()));
         };
         // A length or a precision has no effect.
-        if self.take_newer("(") {
+        if self.take("(") {
             self.whole_number()?;
             self.expect(")")?;
         }
-        if found == Type::Timestamp && !self.take_newer("WITH TIME ZONE") {
-            self.take_newer("WITHOUT TIME ZONE");
+        if found == Type::Timestamp && !self.take("WITH TIME ZONE") {
+            self.take("WITHOUT TIME ZONE");
         }
         Ok(found)
     }
@@ -246,7 +240,7 @@ pub(super) fn columns_and_keys<T>(items: Vec<Item<T>>) -> (Vec<T>, Vec<Vec<Name>
 
 /// The words with which a type can begin.
 pub(super) fn type_names() -> Vec<&'static str> {
-    let plain = PLAIN_TYPES.into_iter().chain(OTHER_NAMES).chain(SIZED_NAMES).map(|(words, _)| words);
+    let plain = PLAIN_TYPES.into_iter().chain(OTHER_NAMES).map(|(words, _)| words);
     plain.chain(["DECIMAL", "NUMERIC", "ARRAY", "MAP", "STRUCT"]).collect()
 }
 

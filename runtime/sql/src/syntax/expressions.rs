@@ -1,8 +1,6 @@
 //! The grammar of expressions, by precedence climbing. Another spelling of a form, such as `::`, gives the tree of that
 //! form.
 
-use levada_model::Feature;
-
 use super::calls::AggregateClauses;
 use super::lexer::{Token, TokenKind};
 use super::name::Name;
@@ -48,7 +46,7 @@ impl Parser<'_> {
         let mut expr = self.operand()?;
         let mut is_operand = true;
         while let Some(precedence) = self.next_precedence().filter(|next| *next >= loosest) {
-            expr = if self.take_newer("::") {
+            expr = if self.take("::") {
                 self.cast_to_type(expr.into(), start)?
             } else {
                 let takes_comparison = !is_operand && self.binds_tighter_in_postgres(&expr);
@@ -161,10 +159,10 @@ impl Parser<'_> {
             self.expect("]").and(Ok(ExprKind::Index { value, index }))
         } else if self.take("->") {
             self.field(value)
-        } else if self.take_newer("->>") {
+        } else if self.take("->>") {
             self.field_as_text(value)
         } else {
-            self.take_newer("AT TIME ZONE");
+            self.take("AT TIME ZONE");
             self.at_time_zone(*value)
         }
     }
@@ -174,13 +172,11 @@ impl Parser<'_> {
     fn field(&mut self, value: Box<Expr>) -> Result<ExprKind, SqlError> {
         let Token { kind, span, .. } = self.peek();
         if self.is_at("-") && self.ahead(1).kind == TokenKind::Number && self.ahead(1).text != "0" {
-            self.needs.add(Feature::SqlPostgresForms);
             return Ok(ExprKind::Index { value, index: Expr::new(self.signed()?, span).into() });
         }
         if !matches!(kind, TokenKind::String | TokenKind::Number) {
             return Ok(ExprKind::Field { value, name: self.member()? });
         }
-        self.needs.add(Feature::SqlSpellings);
         if kind == TokenKind::Number {
             let position = ExprKind::Number(self.whole_number()?.saturating_add(1).to_string());
             return Ok(ExprKind::Index { value, index: Expr::new(position, span).into() });
@@ -202,7 +198,7 @@ impl Parser<'_> {
     pub(super) fn cast_to_type(&mut self, value: Box<Expr>, start: Span) -> Result<Expr, SqlError> {
         let span = value.span;
         let mut provenance = self.written_type().map_or(Provenance::Plain, Provenance::Cast);
-        let kind = if self.take_newer("INTERVAL") {
+        let kind = if self.take("INTERVAL") {
             Expr::call("INTERVAL", vec![*value], span).kind
         } else if self.is_at_named_type() {
             self.cast_to_named_type(*value)?
@@ -245,7 +241,7 @@ impl Parser<'_> {
         } else if self.take("LIKE") {
             let pattern = self.compared()?;
             Ok(ExprKind::Like { value, pattern, escape: self.after("ESCAPE", Self::character)?, is_negated })
-        } else if self.take_newer("ILIKE") {
+        } else if self.take("ILIKE") {
             self.like_in_any_case(value, is_negated)
         } else {
             Err(self.none_of(&["BETWEEN", "IN", "LIKE", "ILIKE"]))
@@ -255,13 +251,13 @@ impl Parser<'_> {
     /// What follows `IS` or `IS NOT`.
     fn test(&mut self, value: Box<Expr>, is_negated: bool) -> Result<ExprKind, SqlError> {
         let span = self.peek().span;
-        if self.take("NULL") || self.take_newer("UNKNOWN") {
+        if self.take("NULL") || self.take("UNKNOWN") {
             return Ok(ExprKind::IsNull { value, is_negated });
         }
         if self.take("DISTINCT FROM") {
             return self.binary(if is_negated { Operator::IsNotDistinctFrom } else { Operator::IsDistinctFrom }, value);
         }
-        let Some(truth) = ["FALSE", "TRUE"].iter().position(|word| self.take_newer(word)) else {
+        let Some(truth) = ["FALSE", "TRUE"].iter().position(|word| self.take(word)) else {
             return Err(self.none_of(&["NULL", "TRUE", "FALSE", "DISTINCT FROM"]));
         };
         let operator = if is_negated { Operator::IsDistinctFrom } else { Operator::IsNotDistinctFrom };
@@ -344,10 +340,7 @@ impl Parser<'_> {
         let kind = match token.kind {
             TokenKind::Number => ExprKind::Number(token.text.to_owned()),
             TokenKind::String => ExprKind::String(token.unquoted()),
-            TokenKind::Body => {
-                self.needs.add(Feature::SqlPostgresForms);
-                ExprKind::String(token.code().to_owned())
-            }
+            TokenKind::Body => ExprKind::String(token.code().to_owned()),
             TokenKind::Symbol("?") => {
                 self.parameters += 1;
                 ExprKind::Parameter(self.parameters - 1)
@@ -376,7 +369,6 @@ impl Parser<'_> {
     /// A unary plus has no node of its own.
     fn positive(&mut self) -> Result<Expr, SqlError> {
         let start = self.advance().span;
-        self.needs.add(Feature::SqlSpellings);
         let Expr { kind, provenance, .. } = self.operators(Precedence::Negate)?;
         let is_string = matches!(kind, ExprKind::String(_)) && provenance == Provenance::Plain;
         Ok(self.node(kind, start)?.with(if is_string { Provenance::SignedString } else { provenance }))
@@ -392,7 +384,6 @@ impl Parser<'_> {
         let name = self.name()?;
         let is_moment = name.is("TIMESTAMPTZ") && self.peek().kind == TokenKind::String;
         if is_moment || (name.is("TIMESTAMP") && self.take("WITH TIME ZONE")) {
-            self.needs.add(Feature::SqlSpellings);
             return Ok(ExprKind::Cast { value: self.operand()?.into(), to: Type::Timestamp });
         }
         let types = [("TIMESTAMP", Type::Timestamp), ("DATE", Type::Date), ("TIME", Type::Time)];
@@ -459,7 +450,6 @@ impl Parser<'_> {
         if name.is("COUNT") && self.is_at("* )") {
             self.advance();
         } else if self.take_all() {
-            self.needs.add(Feature::SqlDefaultWords);
         } else if self.take("DISTINCT") {
             match name.is("COUNT") {
                 true => "COUNT_DISTINCT".clone_into(&mut name.text),

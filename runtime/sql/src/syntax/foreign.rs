@@ -59,12 +59,6 @@ const AFTER_SOURCES: [(&str, Remedy); 9] = [
     ("MINUS SELECT", ("MINUS is", "write EXCEPT")),
 ];
 
-/// Returns the word before `JOIN` that keeps the statements from parsing, if any, and what to write instead.
-pub(crate) fn rejected_join(text: &str) -> Option<(&'static str, &'static str)> {
-    let mut parser = Parser::new(text).ok()?;
-    parser.statements().err().and(parser.rejected_join)
-}
-
 impl Parser<'_> {
     pub(super) fn reject_foreign_source(&self) -> Result<(), SqlError> {
         self.reject(&SOURCES)?;
@@ -103,8 +97,7 @@ impl Parser<'_> {
         self.reject(&AFTER_SOURCES)?;
         let words = (0..self.join_words().unwrap_or(0)).map(|ahead| self.ahead(ahead));
         let mut kinds = words.filter_map(|word| Some((word.span, JOIN_KINDS.iter().find(|kind| word.is(kind.0))?)));
-        let Some((span, &(word, (feature, remedy)))) = kinds.next() else { return Ok(()) };
-        self.rejected_join = Some((word, remedy));
+        let Some((span, &(_, (feature, remedy)))) = kinds.next() else { return Ok(()) };
         Err(SqlError::unsupported(span, feature, remedy))
     }
 

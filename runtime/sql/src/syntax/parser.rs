@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use levada_api::echo;
-use levada_model::Needs;
 
 use super::lexer::{HashRule, Token, TokenKind, tokens_by};
 use super::name::{Name, closest, is_reserved};
@@ -43,10 +42,6 @@ pub(super) struct Parser<'a> {
     pub(super) queries: usize,
     /// The queries of `WITH` that a source can name, the innermost last.
     pub(super) named: Vec<NamedQuery>,
-    /// The features of the spellings so far. The tree does not show them.
-    pub(super) needs: Needs,
-    /// The word of another dialect before `JOIN` that has caused an error, and what to write instead.
-    pub(super) rejected_join: Option<(&'static str, &'static str)>,
     /// Whether the text comes from a client, and not from a stored definition or a ticket.
     pub(super) is_request: bool,
 }
@@ -83,20 +78,18 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a part of a processor definition that has nothing else. Its packed lists have a limit of their own.
-    pub(super) fn whole<T>(text: &'a str, rule: Rule<'a, T>, needs: &mut Needs) -> Result<T, SqlError> {
+    pub(super) fn whole<T>(text: &'a str, rule: Rule<'a, T>) -> Result<T, SqlError> {
         let tokens = tokens_by(HashRule::Comment, text);
         check_length(text.len() - packed_bytes(&tokens))?;
         let mut parser = Self::of_tokens(text, tokens)?;
         let parsed = rule(&mut parser)?;
-        needs.merge(parser.needs);
         if parser.is_at_end() { Ok(parsed) } else { Err(parser.unexpected("the end")) }
     }
 
     /// Parses a text that is empty, or a list with an item for each column.
-    pub(super) fn whole_list<T>(text: &'a str, rule: Rule<'a, T>, needs: &mut Needs) -> Result<Vec<T>, SqlError> {
+    pub(super) fn whole_list<T>(text: &'a str, rule: Rule<'a, T>) -> Result<Vec<T>, SqlError> {
         let mut parser = Self::new(text)?;
         let list = if parser.is_at_end() { Vec::new() } else { parser.short_list(rule)? };
-        needs.merge(parser.needs);
         if parser.is_at_end() { Ok(list) } else { Err(parser.unexpected("a comma or the end")) }
     }
 

@@ -3,7 +3,6 @@
 //! Not here: the forms that depend on the catalog or on the values of `?` (`plan::expressions::postgres`).
 
 use levada_api::echo;
-use levada_model::Feature;
 
 use super::columns::type_names;
 use super::lexer::{HASH_OPERATORS, TokenKind};
@@ -63,7 +62,6 @@ impl Parser<'_> {
         if HASH_OPERATORS.contains(&self.peek().text) {
             return self.hash_operation(left);
         }
-        self.needs.add(Feature::SqlPostgres);
         let symbol = self.advance();
         let right = self.operators(Precedence::Concat.tighter())?;
         let (function, arguments) = match symbol.text {
@@ -90,7 +88,6 @@ impl Parser<'_> {
 
     /// Parses a typed literal as the cast of its string.
     pub(super) fn typed_literal(&mut self, words: usize) -> Result<Expr, SqlError> {
-        self.needs.add(Feature::SqlPostgresForms);
         let start = self.peek().span;
         let string = self.ahead(words);
         self.depth += 1;
@@ -105,7 +102,6 @@ impl Parser<'_> {
 
     /// A string such as `E'a\tb'`. The lexer ends it at `\'`, so that escape is an error, as are the numeric ones.
     pub(super) fn escape_string(&mut self) -> Result<ExprKind, SqlError> {
-        self.needs.add(Feature::SqlPostgresForms);
         self.advance();
         let token = self.advance();
         let written = token.unquoted();
@@ -136,7 +132,6 @@ impl Parser<'_> {
 
     /// The schema of the type has no effect.
     pub(super) fn cast_to_named_type(&mut self, value: Expr) -> Result<ExprKind, SqlError> {
-        self.needs.add(Feature::SqlPostgres);
         let first = self.name()?;
         let name = self.after(".", Self::member)?.unwrap_or(first);
         let brackets = if self.take("[ ]") { "[]" } else { "" };
@@ -155,7 +150,6 @@ impl Parser<'_> {
         if parts.len() == 1 {
             return Ok((parts.remove(0), None));
         }
-        self.needs.add(Feature::SqlPostgres);
         if parts.len() == 2 && folded(&parts[0]) == DEFAULT_SCHEMA {
             parts.remove(0);
         }
@@ -179,7 +173,6 @@ impl Parser<'_> {
                 && (tokens[0].is("FROM") || tokens[0].is("JOIN"))
         });
         if is_source || schema.eq_ignore_ascii_case(DEFAULT_SCHEMA) {
-            self.needs.add(Feature::SqlPostgres);
             self.advance();
             self.advance();
         }

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use levada_api::EmitWord;
-use levada_model::Needs;
 
 use super::calls::{OverWindow, SortItem};
 use super::groups::{Groups, Window};
@@ -50,8 +49,6 @@ pub(crate) struct Query {
     pub(crate) is_function: bool,
     /// The views that the planner has expanded. Only the outermost query has them.
     pub(crate) views: Vec<String>,
-    /// The features of the window functions that the planner has expanded. Only the outermost query has them.
-    pub(crate) needs: Needs,
 }
 
 /// `UNION`, `EXCEPT` or `INTERSECT`. Only a union has more than two operands.

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use levada_api::{JoinKindWord, echo};
-use levada_model::Feature;
 
 use super::lexer::TokenKind;
 use super::name::Name;
@@ -305,7 +304,6 @@ impl Parser<'_> {
     fn open_joins(&mut self) -> usize {
         let mut count = 0;
         while count < SQL_JOINS_MAX && self.is_at_joins() {
-            self.needs.add(Feature::SqlPostgresForms);
             self.advance();
             count += 1;
         }

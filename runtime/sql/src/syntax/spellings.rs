@@ -2,8 +2,6 @@
 //!
 //! Without its word, such a name is that of a plain call, perhaps of a declared function.
 
-use levada_model::Feature;
-
 use super::lexer::TokenKind;
 use super::name::is_reserved;
 use super::parser::Parser;
@@ -25,20 +23,6 @@ const WORDED_CALLS: [(&str, &str); 10] = [
 ];
 
 impl Parser<'_> {
-    /// Takes a phrase that older nodes do not know, if it comes next.
-    pub(super) fn take_newer(&mut self, phrase: &str) -> bool {
-        self.take_gated(phrase, Feature::SqlSpellings)
-    }
-
-    /// Takes a phrase that needs the feature, if it comes next.
-    pub(super) fn take_gated(&mut self, phrase: &str, feature: Feature) -> bool {
-        let is_there = self.take(phrase);
-        if is_there {
-            self.needs.add(feature);
-        }
-        is_there
-    }
-
     pub(super) fn is_at_worded_call(&self) -> bool {
         self.ahead(1).is("(")
             && WORDED_CALLS.iter().filter(|(name, _)| self.is_at(name)).any(|(_, word)| {
@@ -48,7 +32,6 @@ impl Parser<'_> {
     }
 
     pub(super) fn worded_call(&mut self) -> Result<ExprKind, SqlError> {
-        self.needs.add(Feature::SqlSpellings);
         let name = self.advance();
         self.advance();
         let rule = match &*name.text.to_ascii_uppercase() {
@@ -99,7 +82,6 @@ impl Parser<'_> {
     }
 
     fn floor(&mut self, start: Span) -> Result<ExprKind, SqlError> {
-        self.needs.add(Feature::SqlStandardForms);
         let time = self.expression()?;
         self.expect("TO")?;
         let unit = self.member()?;
@@ -155,7 +137,6 @@ mod tests {
             let text = format!("SELECT {items} FROM t");
             let mut parser = Parser::new(&text).expect("it is short");
             assert_eq!(parser.statements().err(), None, "{items}");
-            assert_eq!(parser.needs.newest(), None, "{items}");
         }
     }
 }

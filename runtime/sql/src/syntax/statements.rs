@@ -5,8 +5,6 @@ mod grammar;
 
 use std::fmt;
 
-use levada_model::Needs;
-
 use super::functions::CreateFunction;
 use super::name::Name;
 use super::parser::Parser;
@@ -332,7 +330,7 @@ impl Statement {
 impl Property {
     /// Parses the value as a duration, such as `'5 MINUTES'`, and returns it in milliseconds.
     pub(crate) fn duration_ms(&self) -> Result<u64, SqlError> {
-        Parser::whole(&self.value, Parser::duration, &mut Needs::default()).map_err(|_| {
+        Parser::whole(&self.value, Parser::duration).map_err(|_| {
             SqlError::invalid(self.span, format!("invalid {}: expected a duration, such as '5 MINUTES'", self.name))
         })
     }

@@ -1,7 +1,6 @@
 //! The grammar of intervals, units of time and time zones. Each form becomes a call, so no tree has a form of its own
 //! for it.
 
-use levada_model::Feature;
 use levada_model::limits::JSON_INTEGER_MAX;
 
 use super::lexer::TokenKind;
@@ -64,7 +63,6 @@ impl Parser<'_> {
 
     /// `INTERVAL '5' MINUTE` becomes `INTERVAL('5 MINUTES')`, and `INTERVAL (n) DAY` becomes `n * INTERVAL('1 DAYS')`.
     pub(super) fn interval(&mut self) -> Result<ExprKind, SqlError> {
-        self.needs.add(Feature::SqlIntervals);
         let start = self.advance().span;
         if matches!(self.peek().kind, TokenKind::String | TokenKind::Number | TokenKind::Symbol("-")) {
             let text = self.interval_text()?;

@@ -30,8 +30,6 @@ pub(crate) struct SourceWindow {
     pub(crate) partition_by: Vec<Name>,
     /// Flink's form, with `DESCRIPTOR`, also adds the column `window_time`.
     pub(crate) has_window_time: bool,
-    /// Whether a column has the name of the source before it.
-    pub(crate) is_qualified: bool,
 }
 
 impl Window {
@@ -86,13 +84,12 @@ impl Parser<'_> {
         if is_enclosed {
             self.expect(")")?;
         }
-        let mut is_qualified = false;
         let has_partition = kind == WindowKind::Session && self.take("PARTITION BY");
-        let partition_by = if has_partition { self.session_key(&source, &mut is_qualified)? } else { Vec::new() };
+        let partition_by = if has_partition { self.session_key(&source)? } else { Vec::new() };
         self.expect(",")?;
         self.argument_name("TIMECOL")?;
         let has_window_time = self.take("DESCRIPTOR (");
-        let time = self.column_of(&source, &mut is_qualified)?;
+        let time = self.column_of(&source)?;
         if !self.is_at(",") && !self.is_at(")") {
             let detail = "the time of a window is a column: compute another time in an inner query";
             return Err(SqlError::syntax(self.since(time.span), detail));
@@ -113,7 +110,7 @@ impl Parser<'_> {
             self.expect(")")?;
         }
         window.span = self.since(start);
-        let function = SourceWindow { window, time, partition_by, has_window_time, is_qualified };
+        let function = SourceWindow { window, time, partition_by, has_window_time };
         Ok(Source { window: Some(Box::new(function)), ..source })
     }
 
@@ -131,7 +128,7 @@ impl Parser<'_> {
     }
 
     /// A column, perhaps after the name of the function's source.
-    fn column_of(&mut self, source: &Source, is_qualified: &mut bool) -> Result<Name, SqlError> {
+    fn column_of(&mut self, source: &Source) -> Result<Name, SqlError> {
         let first = self.name()?;
         if !self.take(".") {
             return Ok(first);
@@ -144,15 +141,14 @@ impl Parser<'_> {
             let detail = format!("{first} is not the source of this window: write the column without it");
             return Err(SqlError::syntax(first.span, detail));
         }
-        *is_qualified = true;
         self.name()
     }
 
-    fn session_key(&mut self, source: &Source, is_qualified: &mut bool) -> Result<Vec<Name>, SqlError> {
+    fn session_key(&mut self, source: &Source) -> Result<Vec<Name>, SqlError> {
         let is_enclosed = self.take("(");
-        let mut names = vec![self.column_of(source, is_qualified)?];
+        let mut names = vec![self.column_of(source)?];
         while (is_enclosed || self.is_before_session_key()) && self.take(",") {
-            names.push(self.column_of(source, is_qualified)?);
+            names.push(self.column_of(source)?);
         }
         if is_enclosed {
             self.close(")")?;

@@ -21,7 +21,12 @@ use crate::support::{Event, HOPPING, Task, all, calls, events, keyed, with_roles
 const ENTRIES_TABLE: u8 = 3;
 
 /// Says how often each value is in a group. With entries, a group with two values gets a set. The value `fail` fails.
-struct Tally;
+struct Tally {
+    has_entries: bool,
+}
+
+const WITH_ENTRIES: Tally = Tally { has_entries: true };
+const WITHOUT_ENTRIES: Tally = Tally { has_entries: false };
 
 /// With a set, `counts` is only a copy for the result, which each call reads again from the entries.
 #[derive(Default, Serialize, Deserialize)]
@@ -104,7 +109,7 @@ impl Aggregator for Tally {
     }
 
     fn as_entry_aggregator(&self) -> Option<&dyn EntryAggregator> {
-        Some(self)
+        self.has_entries.then_some(self)
     }
 }
 
@@ -162,11 +167,11 @@ proptest! {
     ) {
         let records = keyed(&input);
         let kind = OperatorOptions::Query(options);
-        let expected = run_schedule(&mut Task::with(kind, false), &Tally, &records, &[], &[], 1_000).rows;
-        let mut task = with_entries(kind);
-        assert_eq!(run_schedule(&mut task, &Tally, &records, &schedule, &evictions, rows_max).rows, expected);
+        let expected = run_schedule(&mut Task::with(kind, false), &WITHOUT_ENTRIES, &records, &[], &[], 1_000).rows;
+        let mut task = Task::with(kind, true);
+        assert_eq!(run_schedule(&mut task, &WITH_ENTRIES, &records, &schedule, &evictions, rows_max).rows, expected);
         if options.windows != Windows::None {
-            task.lines(&Tally, &keyed(&events("last@100000")));
+            task.lines(&WITH_ENTRIES, &keyed(&events("last@100000")));
             assert_no_entries(&mut task);
         }
     }
@@ -176,12 +181,12 @@ proptest! {
         text in table_changes(), schedule in schedule(), evictions in evictions(),
     ) {
         let records = with_roles(&text);
-        let expected = Task::with(OperatorOptions::Subtracting, true).lines(&Tally, &records);
-        let mut task = with_entries(OperatorOptions::Subtracting);
-        assert_eq!(run_schedule(&mut task, &Tally, &records, &schedule, &evictions, 1_000).rows, expected);
+        let expected = Task::with(OperatorOptions::Subtracting, true).lines(&WITHOUT_ENTRIES, &records);
+        let mut task = Task::with(OperatorOptions::Subtracting, true);
+        assert_eq!(run_schedule(&mut task, &WITH_ENTRIES, &records, &schedule, &evictions, 1_000).rows, expected);
         for row in text.split_whitespace().filter_map(|record| record.strip_prefix("+:")) {
             if text.matches(row).count() == 1 {
-                task.lines(&Tally, &with_roles(&format!("-:{row}")));
+                task.lines(&WITH_ENTRIES, &with_roles(&format!("-:{row}")));
             }
         }
         assert_no_entries(&mut task);
@@ -192,52 +197,35 @@ proptest! {
 fn two_large_sessions_merge_in_steps_and_queries_show_them_until_the_last_one() {
     let options =
         WindowOptions { windows: Windows::Session { gap_ms: 5 }, grace_ms: 99, emit: Emit::Changes, offset_ms: 0 };
-    let mut task = with_entries(OperatorOptions::Query(options));
-    task.lines(&Tally, &keyed(&events("k@0=a k@0=b k@0=c k@0=d k@10=c k@10=e k@10=f")));
+    let mut task = Task::with(OperatorOptions::Query(options), true);
+    task.lines(&WITH_ENTRIES, &keyed(&events("k@0=a k@0=b k@0=c k@0=d k@10=c k@10=e k@10=f")));
     task.commit(b"");
-    let sessions = task.search(&Tally, all());
+    let sessions = task.search(&WITH_ENTRIES, all());
     task.operator.set_plan_rows_max(1);
-    let outcome = task.operator.process(calls(&Tally), &keyed(&events("k@5=g"))).expect("an outcome");
+    let outcome = task.operator.process(calls(&WITH_ENTRIES), &keyed(&events("k@5=g"))).expect("an outcome");
     assert_eq!((outcome.used, outcome.rows.len()), (1, 0));
     for _ in 0..2 {
         task.operator.set_plan_rows_max(1);
-        assert_eq!(task.operator.process(calls(&Tally), &[]).expect("a step").rows, []);
+        assert_eq!(task.operator.process(calls(&WITH_ENTRIES), &[]).expect("a step").rows, []);
         task.commit(b"");
         task.restart().expect("a valid log");
-        assert_eq!(task.search(&Tally, all()), sessions);
+        assert_eq!(task.search(&WITH_ENTRIES, all()), sessions);
     }
     let merged = r#"k 0..10 {"a":1,"b":1,"c":2,"d":1,"e":1,"f":1,"g":1}@10"#;
-    assert_eq!(task.lines(&Tally, &[]), ["k 0..0 null@0", "k 10..10 null@10", merged]);
-}
-
-#[test]
-fn a_state_that_has_entries_uses_them_before_they_are_allowed_again() {
-    let mut task = with_entries(OperatorOptions::Subtracting);
-    task.lines(&Tally, &with_roles("+:k=a +:k=b"));
-    task.commit(b"");
-    task.allows_entries = false;
-    task.restart().expect("a valid log");
-    assert_eq!(task.lines(&Tally, &with_roles("-:k=a")), [r#"k 0..0 {"b":1}@0"#]);
+    assert_eq!(task.lines(&WITH_ENTRIES, &[]), ["k 0..0 null@0", "k 10..10 null@10", merged]);
 }
 
 #[test]
 fn a_hopping_window_with_entries_is_computed_again_from_its_records() {
     let options = WindowOptions { windows: HOPPING, grace_ms: 0, emit: Emit::Final, offset_ms: 0 };
-    let mut task = with_entries(OperatorOptions::Query(options));
+    let mut task = Task::with(OperatorOptions::Query(options), true);
     let input = events("k@6=a k@7=b k@11=c");
-    task.lines(&Tally, &keyed(&input));
+    task.lines(&WITH_ENTRIES, &keyed(&input));
     task.commit(b"");
-    let entry = task.search(&Tally, all()).remove(1);
+    let entry = task.search(&WITH_ENTRIES, all()).remove(1);
     let mut again = Recomputation::new(options, true, &entry);
-    again.add(calls(&Tally), &keyed(&input)).expect("offsets");
-    assert_eq!(again.value(calls(&Tally)), Ok(Some(r#"{"a":1,"b":1,"c":1}"#.into())));
-}
-
-fn with_entries(options: OperatorOptions) -> Task {
-    let mut task = Task::with(options, true);
-    task.allows_entries = true;
-    task.operator.allow_entries();
-    task
+    again.add(calls(&WITH_ENTRIES), &keyed(&input)).expect("offsets");
+    assert_eq!(again.value(calls(&WITH_ENTRIES)), Ok(Some(r#"{"a":1,"b":1,"c":1}"#.into())));
 }
 
 /// Neither in the task's own file, nor in one that a restore from the log makes.

@@ -33,7 +33,6 @@ pub(crate) struct Task {
     pub(crate) operator: Operator,
     pub(crate) log: Vec<Bytes>,
     pub(crate) file: TestFile,
-    pub(crate) allows_entries: bool,
     /// What a restore evicts after each commit.
     pub(crate) restore_evicts_bytes: usize,
     options: OperatorOptions,
@@ -158,7 +157,6 @@ impl Task {
             operator: Operator::new(options, merges),
             log: Vec::new(),
             file: TestFile::default(),
-            allows_entries: false,
             restore_evicts_bytes: 0,
             options,
             merges,
@@ -246,9 +244,6 @@ impl Task {
             (self.operator, self.note) = (Operator::new(self.options, self.merges), Bytes::new());
             0
         });
-        if self.allows_entries {
-            self.operator.allow_entries();
-        }
         let mut reader = CommitReader::default();
         for index in first..self.log.len() {
             if let Some(commit) = reader.push(self.log[index].clone())? {

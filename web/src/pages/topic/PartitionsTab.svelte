@@ -16,14 +16,19 @@
   const resize = new Action();
   let resizing = $state(false);
   let count = $state(1);
+  let acceptsLoss = $state(false);
   /** The partitions as they were when the dialog opened: records that arrive later are not deleted. */
   let truncating = $state.raw<Schemas['Partition'][]>();
   const isOnSeveralNodes = $derived(new Set(topic.partitions.flatMap(({ replicas }) => replicas)).size > 1);
   const partitioner = $derived(/^module:(.+)/.exec(topic.effective_config.partitioner)?.[1]);
+  const hasRows = $derived(
+    topic.effective_config['cleanup.policy'].includes('compact') && countOffsets(topic.partitions) > 0,
+  );
   const largest = $derived(Math.max(1, ...topic.partitions.map((partition) => countOffsets([partition]))));
 
   function startResize() {
     count = topic.partition_count;
+    acceptsLoss = false;
     resizing = true;
   }
 
@@ -33,7 +38,7 @@
       await unwrap(
         api.PATCH('/v1/topics/{topic}', {
           params: { path: { topic: topic.name } },
-          body: { partitions: count },
+          body: { partitions: count, accept_loss: acceptsLoss },
         }),
       );
       resizing = false;
@@ -116,6 +121,12 @@
         can see them out of order.
         {#if count < topic.partition_count}Removed partitions stay readable until retention has emptied them.{/if}
       </p>
+      {#if hasRows}
+        <label class="check">
+          <input type="checkbox" required bind:checked={acceptsLoss} />
+          I accept that deleted rows of this compacted topic can reappear
+        </label>
+      {/if}
       <Problem error={resize.error} />
       <div class="actions">
         <button class="btn go">Use {plural(count, 'partition')}</button>

@@ -125,7 +125,7 @@ pub struct RowDifference {
 /// A record or timer that failed in a dry run. For a timer, the position is that of the last record that was read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunFailure {
-    /// The record's topic; absent if the node runs an older version.
+    /// The record's topic.
     #[serde(default)]
     pub topic: String,
     /// The record's partition.

@@ -79,7 +79,7 @@ pub struct Processor {
     #[serde(default)]
     #[schema(required = true)]
     pub loss_in_ms: Option<u64>,
-    /// Whether `catch_up_ms` and `loss_in_ms` are known, and what they mean; absent if the node runs an older version.
+    /// Whether `catch_up_ms` and `loss_in_ms` are known, and what they mean.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<Forecast>,
 }

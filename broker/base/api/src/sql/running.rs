@@ -10,8 +10,7 @@ pub struct RunningQueryList {
     pub queries: Vec<RunningQuery>,
     /// Number of entries that were left out of the list.
     pub omitted: u64,
-    /// The nodes whose queries are missing from the list, because they are down or slow, or because a node runs an
-    /// older version.
+    /// The nodes whose queries are missing from the list, because they are down or slow.
     pub missing_nodes: Vec<u32>,
 }
 

@@ -115,8 +115,7 @@ fn check_json(schema: &Schema, text: &[u8]) -> Option<Vec<u8>> {
 
 /// The stored text and the descriptor give the same schema, which can read its own records.
 fn check_texts(schema: &Schema, references: &[Reference]) {
-    // Options without a definition have no place in a descriptor.
-    let descriptor = if schema.newer_syntax().is_none() { schema.serialized() } else { None };
+    let descriptor = if schema.has_exact_descriptor() { schema.serialized() } else { None };
     for text in [Some(schema.text().clone()), descriptor.map(Into::into)].into_iter().flatten() {
         match Schema::parse(schema.kind(), text, references, Strictness::Stored) {
             Ok(again) => {

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fmt::Display;
 
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
-use levada_model::{Feature, Number, json};
+use levada_model::{Number, json};
 
 use super::Avro;
 use super::document::{Attributes, Json, fingerprint};
@@ -160,7 +160,6 @@ impl Parser {
         self.count(error.0.len())?;
         let id = self.add_unfinished(&full)?;
         self.awaited.insert(full.clone(), (id, error));
-        self.schema.newer_syntax = Some(Feature::LooseAvroTypes);
         *name = full;
         Ok(id)
     }
@@ -209,9 +208,6 @@ impl Parser {
             return Err(self.error(
                 "the name is defined twice, in different ways: write only the name where the type is used again",
             ));
-        }
-        if is_repeated {
-            self.schema.newer_syntax = Some(Feature::LooseAvroTypes);
         }
         self.definitions.insert(full, fingerprint);
         self.location = outer_location;

@@ -35,12 +35,6 @@ impl ConfigSchema {
         Ok(Self { graph, rules })
     }
 
-    /// Whether the schema has a pattern such as `(?!a)`.
-    pub fn needs_backtracking(&self) -> bool {
-        let mut patterns = self.graph.patterns(&self.graph.used()).into_iter();
-        patterns.any(|text| matches!(Pattern::for_config(text), Ok(Pattern::Backtracking(_))))
-    }
-
     /// Checks a config.
     ///
     /// # Errors

@@ -36,8 +36,6 @@ pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
     /// A sentence for each keyword or format that looks like a rule, and has no effect in its draft.
     pub(super) ignored: BTreeSet<String>,
-    /// Whether a `$defs` of an older draft has something else than schemas, which older nodes reject.
-    pub(super) has_loose_definitions: bool,
     /// Roughly the memory of the nodes.
     pub(super) size_bytes: usize,
 }
@@ -111,17 +109,6 @@ impl Node {
 }
 
 impl Graph {
-    /// Makes `unevaluatedProperties` and `unevaluatedItems` rules that are not checked. Returns whether a node has
-    /// changed.
-    pub(super) fn ignore_unevaluated(&mut self) -> bool {
-        let mut has_changed = false;
-        for node in self.nodes.iter_mut().filter(|node| node.unevaluated.is_some()) {
-            node.unchecked = node.unevaluated.take();
-            has_changed = true;
-        }
-        has_changed
-    }
-
     /// Returns these nodes and all their parts, sorted. Each visit adds to `steps`.
     pub(super) fn with_parts(&self, mut pending: Vec<NodeId>, steps: &mut usize) -> Vec<NodeId> {
         let mut found = BTreeSet::new();

@@ -243,12 +243,9 @@ impl<'a> Parser<'a> {
             }
             // It is no keyword there, so it may have anything. Its schemas can have anchors.
             Form::NamedSchemas if keyword == "$defs" && resource.draft <= Draft::V7 => {
-                self.graph.has_loose_definitions |= !text.starts_with('{');
                 for (name, value) in in_text_order(json::members(text).collect_tree()) {
                     if value.starts_with(['{', 't', 'f']) {
                         self.node(value, resource, depth + 1).map_err(|error| error.within(name))?;
-                    } else {
-                        self.graph.has_loose_definitions = true;
                     }
                 }
             }

@@ -18,8 +18,8 @@ use crate::error::shorten;
 pub(super) const PATH_NODES_MAX: usize = 4 * SCHEMA_DEPTH_MAX;
 /// A list of more values than this gets an index.
 const SEARCHED_MAX: usize = 8;
-const UNEVALUATED_REMEDY: &str = "; to turn this rule on, register a changed version with the $schema of draft 2019-09 or \
-                                  2020-12, when the cluster has feature level 16";
+const UNEVALUATED_REMEDY: &str =
+    "; to turn this rule on, register a changed version with the $schema of draft 2019-09 or 2020-12";
 
 /// Compiles a pattern within a memory limit in bytes.
 type Compiler = fn(&str, usize) -> Result<Pattern, Uncheckable>;

@@ -21,7 +21,6 @@ impl Schema {
         match &self.compiled {
             Compiled::Avro(avro) => cells = avro::cells(avro),
             Compiled::Protobuf(_) => {}
-            Compiled::Json(json) if is_legacy && !json.applies_rules => return schema,
             Compiled::Json(json) => {
                 cells = json.cells();
                 schema.others = json.other_cells();

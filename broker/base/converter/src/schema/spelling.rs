@@ -45,7 +45,7 @@ impl<'a> SoughtSchema<'a> {
     pub fn new(schema: &'a Schema) -> Self {
         Self(match &schema.compiled {
             Compiled::Avro(_) => Forms::Avro(schema.resolved()),
-            Compiled::Json(json) => Forms::Json(&json.normal_form, read_tree(&schema.text).ok()),
+            Compiled::Json(json) => Forms::Json(&json.normal_form, read_tree(&*schema.text).ok()),
             Compiled::Protobuf(protobuf) => {
                 let variants = if schema.was_descriptor { &[false, true][..] } else { &[false] };
                 let outlines = variants.iter().map(|&ignores_custom_options| {
@@ -62,7 +62,7 @@ impl<'a> SoughtSchema<'a> {
         match (&self.0, &stored.compiled) {
             (Forms::Avro(resolved @ Some(_)), _) => (*resolved == stored.resolved()).then(Difference::default),
             (Forms::Json(normal_form, Some(tree)), Compiled::Json(json)) => {
-                let is_same = read_tree(&stored.text).is_ok_and(|other| other == *tree);
+                let is_same = read_tree(&*stored.text).is_ok_and(|other| other == *tree);
                 is_same.then(|| Difference { is_reordered: *normal_form != json.normal_form, ..Difference::default() })
             }
             (Forms::Protobuf(own, outlines), Compiled::Protobuf(other)) => {

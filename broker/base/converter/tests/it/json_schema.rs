@@ -155,26 +155,19 @@ fn a_schema_may_have_64_levels() {
 }
 
 #[test]
-fn an_older_version_with_a_rule_that_its_release_could_not_check_has_no_rules_and_says_why() {
+fn cycles_backtracking_and_large_expansions_leave_the_rules_on() {
     for (text, cause) in [
         ("{'type':'object','properties':{'next':{'$ref':'#'}}}".to_owned(), "cycle"),
         (format!("{{{DRAFT_2020},'type':'object','unevaluatedProperties':false}}"), "unevaluatedProperties"),
         (format!("{{{DRAFT_2020},'type':'object','items':{{'$dynamicRef':'#a'}}}}"), "$dynamicRef"),
-        ("{'$ref':'http://json-schema.org/draft-07/schema#'}".to_owned(), "draft"),
         ("{'type':'string','pattern':'^(?!a)(b)\\\\1'}".to_owned(), "backtracking"),
         ("{'type':'object','patternProperties':{'(?<=a)b':{}}}".to_owned(), "backtracking"),
         ("{'type':'string','pattern':'((a{100}){100}){100}'}".to_owned(), "too large"),
         (chain(60, "{'allOf':[NEXT,NEXT]}", "false"), "10000 nodes"),
         (chain(1000, "NEXT", "false"), "too deeply"),
     ] {
-        assert!(!fits(&parse(&text), "1") || cause == "draft", "a new version: {cause}");
-        let schema = parse(&text).with_released_rules();
-        assert_matches!(&schema.warnings()[..], [why] if why.contains(cause), "{cause}: {:?}", schema.warnings());
-        assert!(fits(&schema, "1") && !fits(&schema, "{"), "{cause}");
+        assert!(!fits(&parse(&text), "1"), "{cause}");
     }
-    let plain = parse("{'type':'null','definitions':{'unused':{'items':{'$ref':'#/definitions/unused'}}}}")
-        .with_released_rules();
-    assert!(plain.warnings().is_empty() && !fits(&plain, "1"));
 }
 
 #[test]
@@ -191,13 +184,8 @@ fn a_rule_that_cannot_be_checked_leaves_the_others_on_and_rejects_no_valid_value
             "{'a':null}",
             "{'a':1,'b':1}",
         ),
-        (
-            format!("{{{DRAFT_2020},'properties':{{'a':{{'type':'null'}}}},'unevaluatedProperties':false}}"),
-            "{'a':null}",
-            "{'a':1}",
-        ),
     ] {
-        let schema = parse(&text).without_unevaluated();
+        let schema = parse(&text);
         assert_matches!(&schema.warnings()[..], [why] if why.contains("all other rules"),
             "{text}: {:?}",
             schema.warnings());
@@ -222,8 +210,6 @@ fn the_unevaluated_parts_are_those_to_which_no_fitting_schema_applies() {
         let schema = parse(&text);
         assert!(schema.warnings().is_empty() && fits(&schema, good), "{text}");
         assert_eq!(encode_as(&schema, bad, Input::Plain).expect_err(&text).pointer(), pointer, "{text}");
-        let older = schema.without_unevaluated();
-        assert!(fits(&older, bad) && older.warnings()[0].contains("register a changed version"), "{text}");
     }
 }
 

@@ -20,7 +20,7 @@ pub use loss::{LossRule, SettingLoss};
 pub use queue::{OffsetReset, QueueConfig};
 pub use stored::{TableConfig, TierConfig};
 
-use crate::{DecodedSchemas, Feature, KafkaSetting, ModuleRef, RequiredSchemas, WireFormat, closest, limits};
+use crate::{DecodedSchemas, KafkaSetting, ModuleRef, RequiredSchemas, WireFormat, closest, limits};
 
 /// Why a configuration was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -523,15 +523,6 @@ impl ConfigKey {
     /// Whether a topic can have a setting of this name: one of the table, or a [`KafkaSetting`].
     pub fn is_known(name: &str) -> bool {
         Self::named(name).is_some() || KafkaSetting::named(name).is_some()
-    }
-
-    /// The feature without which a node rejects each value of this setting.
-    pub fn feature_of(name: &str) -> Option<Feature> {
-        match name {
-            WireFormat::SETTING => Some(Feature::WireFormat),
-            "iceberg.columns" => Some(Feature::Schemas),
-            _ => name.starts_with("schema.").then_some(Feature::Schemas),
-        }
     }
 
     /// The value in use on a single node if the setting is not set.

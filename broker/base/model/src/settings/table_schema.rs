@@ -103,9 +103,8 @@ impl TableSchema {
         Self::parse(schema).or_else(|error| Self::parse_plain(schema).ok_or(error))
     }
 
-    /// The columns that nodes below feature level 14 find: only the schema's own properties, with their own types. None
-    /// if it has no such properties, or they reject it.
-    pub fn parse_plain(schema: &Value) -> Option<Self> {
+    /// The schema's own properties, with their own types. None if it has no such properties, or one has no column type.
+    fn parse_plain(schema: &Value) -> Option<Self> {
         let properties = schema["properties"].as_object()?;
         if schema.to_string().len() > TABLE_SCHEMA_BYTES_MAX {
             return None;
@@ -140,17 +139,6 @@ impl TableSchema {
     pub fn columns_missing_in(&self, other: &Self) -> Vec<String> {
         let missing = self.columns.iter().filter(|column| other.column(&column.name).is_none());
         missing.map(|column| column.name.clone()).collect()
-    }
-
-    /// Returns the schema with strings for dates. Nodes below feature level 15 cannot read a table with a date column.
-    #[must_use]
-    pub fn without_dates(&self) -> Self {
-        let mut columns = self.columns.clone();
-        columns
-            .iter_mut()
-            .filter(|column| column.kind == ColumnType::Date)
-            .for_each(|column| column.kind = ColumnType::String);
-        Self { columns }
     }
 
     /// A JSON Schema with these columns.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Membership;
 use super::copies::{ReadPresence, ReportOldCopy};
 use super::founding::ReadFoundingState;
+use super::migration::ReadRelease;
 use super::standing::ReadStanding;
 use crate::metadata::{Change, Metadata, MetadataError, QuorumCall, QuorumResponse};
 
@@ -76,6 +77,7 @@ impl Membership {
             }
             ReadStanding::NAME => host.peers.serve(message, |call| async move { self.serve_standing(&call) }).await,
             Identify::NAME => host.peers.serve(message, |Identify| async { host.identity.lock().directory }).await,
+            ReadRelease::NAME => host.peers.serve(message, |ReadRelease| async { host.options.feature_level }).await,
             ReachBack::NAME => host.peers.serve(message, |call| self.serve_reach_back(call)).await,
             ReadPresence::NAME => host.peers.serve(message, |call| async move { self.serve_presence(&call) }).await,
             ReportOldCopy::NAME => host.peers.serve_with_parts(message, |request| self.expel(request)).await,

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use levada_metadata::{Command, Registration};
-use levada_model::{DirectoryId, Feature, NodeId, RegistrationId};
+use levada_model::{DirectoryId, NodeId, RegistrationId};
 use levada_peers::{PeerCall, PeerError, PeerRejection, PeerRequest};
 use levada_threads::{join_all, random_id};
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ impl Membership {
     /// it does.
     pub(super) async fn check_former_address(&self) {
         let Some((node, address)) = self.metadata.moved_from.clone() else { return };
-        if !self.has_copy_checks() || self.is_only_member() {
+        if self.is_only_member() {
             return;
         }
         let claimant = self.metadata.host.identity.lock().history.last();
@@ -88,7 +88,7 @@ impl Membership {
         }
         let mut is_provisional = false;
         if claimant != registered
-            && let Some(address) = self.address_to_check(sender)
+            && let Some(address) = self.registered_address(sender)
         {
             let presence = if sender == self.metadata.node() {
                 Some(self.own_presence(Some(claimant)))
@@ -124,7 +124,7 @@ impl Membership {
         let image = self.metadata.image();
         let member = image.nodes.members().find(|(_, member)| member.directory == directory);
         if let Some((node, _)) = member
-            && let Some(address) = self.address_to_check(node)
+            && let Some(address) = self.registered_address(node)
             && self.read_presence(node, &address, None).await == Some(Presence::Running)
         {
             return Err(NodeFailure::RunsElsewhere { node, address });
@@ -137,12 +137,8 @@ impl Membership {
         if directory == call.directory { self.own_presence(call.claimant) } else { Presence::Absent }
     }
 
-    /// Tells the other members that this directory is stale. Older versions get no report, because they would apply it
-    /// to whichever process runs as this node.
+    /// Tells the other members that this directory is stale.
     pub(super) async fn report_old_copy(&self) {
-        if !self.has_copy_checks() {
-            return;
-        }
         let image = self.metadata.image();
         let deadline = self.after(STOP_TIMEOUTS);
         let others = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
@@ -155,7 +151,6 @@ impl Membership {
         let image = self.metadata.image();
         if let Some(node) = request.sender
             && let Some(known) = image.nodes.get(node)
-            && self.has_copy_checks()
             && self.read_presence(node, &known.details.address, None).await == Some(Presence::Stale)
         {
             tracing::warn!(%node, "a node was started with a stale copy of its data directory");
@@ -210,18 +205,12 @@ impl Membership {
         }
     }
 
-    /// The registered address of a node, if all nodes know [`ReadPresence`].
-    fn address_to_check(&self, node: NodeId) -> Option<String> {
-        let address = self.metadata.image().nodes.get(node)?.details.address.clone();
-        self.has_copy_checks().then_some(address)
+    fn registered_address(&self, node: NodeId) -> Option<String> {
+        Some(self.metadata.image().nodes.get(node)?.details.address.clone())
     }
 
     /// Whether the node is known to be live. Without a controller no incarnation ends, so the image proves nothing.
     fn is_known_as_live(&self, node: NodeId) -> bool {
         self.metadata.controller().is_some() && self.metadata.image().nodes.is_live(node)
-    }
-
-    fn has_copy_checks(&self) -> bool {
-        self.metadata.image().nodes.has(Feature::CopyChecks)
     }
 }

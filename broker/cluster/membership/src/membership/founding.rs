@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId};
-use levada_peers::{FOUNDING_CALL, PeerCall, PeerError, PeerRejection, PeerRequest};
+use levada_peers::{FOUNDING_CALL, PeerCall, PeerRejection, PeerRequest};
 use levada_replication::{FIRST_NODE, PlantedFault};
 use levada_threads::join_all;
 use serde::{Deserialize, Serialize};
@@ -71,7 +71,9 @@ impl Membership {
         let mut reasons = Vec::new();
         let mut empty_founder = None;
         for (address, response) in others.into_iter().zip(responses) {
-            let (state, parts) = response.unwrap_or_else(|error| (state_after(&error), Vec::new()));
+            // A failed call never means that the node is empty.
+            let (state, parts) =
+                response.unwrap_or_else(|error| (FoundingState::Unknown(error.to_string()), Vec::new()));
             let reason = match state {
                 FoundingState::Unknown(_) if is_founder && PlantedFault::SilenceIsEmpty.is_planted() => continue,
                 FoundingState::Unknown(reason) => reason,
@@ -204,13 +206,5 @@ impl Membership {
 
     fn own_reason(&self, reason: &str) -> Vec<String> {
         vec![format!("{}: {reason}", self.metadata.host.options.advertise)]
-    }
-}
-
-/// A failed call never means that the node is empty. A node of an older version may have a cluster.
-fn state_after(error: &PeerError) -> FoundingState {
-    match error {
-        PeerError::Rejected(PeerRejection::UnknownCall(_)) => FoundingState::Member { is_founding: false },
-        other => FoundingState::Unknown(other.to_string()),
     }
 }

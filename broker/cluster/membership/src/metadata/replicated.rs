@@ -46,6 +46,24 @@ impl ReplicatedMetadata {
         store::create(storage, data_dir, image)
     }
 
+    /// Checks that the release which wrote a directory can return after this node has run with `--hold-upgrade`. Blocks.
+    pub fn check_held_upgrade(
+        storage: &dyn Storage,
+        data_dir: &Path,
+        options: &ClusterOptions,
+    ) -> Result<(), OpenError> {
+        if !store::exists(storage, data_dir) {
+            return Ok(());
+        }
+        let (_, contents) = Store::open(storage, data_dir, false)?;
+        if contents.predates_clusters() || options.needs_migration(&contents.image) {
+            let detail = "they are older than the previous release, so this start would migrate them, and --hold-upgrade \
+                          could not keep the way back open; copy the data directories of all nodes, and start without the flag";
+            return Err(open_error(data_dir, detail));
+        }
+        Ok(())
+    }
+
     /// Reads the metadata in `data_dir`, or creates empty ones if there are none and `may_be_new`. Nothing runs yet.
     /// Blocks.
     pub fn load(
@@ -106,6 +124,10 @@ impl ReplicatedMetadata {
             return Err(failure.into());
         }
         let Identity { member, is_founding, .. } = identity;
+        if self.host.options.needs_migration(&self.image()) && self.image().nodes.members().count() > 1 {
+            // The node must first check that the other members are stopped.
+            return Ok(false);
+        }
         let stored_id = self.image().cluster_id;
         let (cluster, node) = match member {
             Some((cluster, node)) if self.quorum.is_only_voter(node) && !is_founding => (cluster, node),
@@ -226,7 +248,7 @@ impl ReplicatedMetadata {
         let (incarnation, id) = self.host.identity.lock().history.newest();
         let mut details = self.host.options.details();
         let of_cluster = image.nodes.feature_level();
-        if self.host.options.hold_upgrade && of_cluster.number() < details.feature_level.number() {
+        if self.host.options.hold_upgrade && of_cluster < details.feature_level {
             details.feature_level = of_cluster;
         }
         Command::RegisterNode(Registration { node, incarnation, id, details, kept })
@@ -237,6 +259,7 @@ impl ReplicatedMetadata {
         command: &Command,
         if_revision: Option<u64>,
     ) -> impl Future<Output = Result<Option<Change>, MetadataError>> + use<> {
+        debug_assert!(!command.needs_upgrade() || self.image().nodes.is_upgraded(), "an older node cannot read it");
         let command = String::from_utf8(command.to_bytes()).expect("JSON is UTF-8");
         let host = self.host.clone();
         let quorum = self.quorum.clone();

@@ -17,32 +17,17 @@ use uuid::Uuid;
 
 use super::identity::Identity;
 
+// A row is written in its newest format. All formats up to that one are read: each has only added fields, except
+// where a comment at the field says otherwise.
+
 /// The format of most rows.
 const FORMAT: u32 = 1;
-/// The format of topics whose partitions have rows of their own. In format 1 they are in the topic's row.
-const TOPIC_FORMAT: u32 = 2;
-/// The format of topics that follow Confluent. The others keep format 2.
-const CONFLUENT_TOPIC_FORMAT: u32 = 3;
-/// The format of topics that pages have written.
-const PAGES_TOPIC_FORMAT: u32 = 4;
-/// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the
-/// log.
-const CLUSTER_FORMAT: u32 = 2;
-/// The highest format of that row: see [`ClusterRow::encode`].
-const NEWEST_CLUSTER_FORMAT: u32 = 12;
-/// The format of the identity while the directory has a journal. Earlier versions reject it: they would not replay the
-/// journal.
+const CLUSTER_FORMAT: u32 = 12;
+const TOPIC_FORMAT: u32 = 4;
+const PARTITION_FORMAT: u32 = 3;
+const MODULE_FORMAT: u32 = 4;
+/// The format of the identity while the directory has a journal.
 const JOURNAL_IDENTITY_FORMAT: u32 = 2;
-/// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
-const PARTITION_FORMAT: u32 = 2;
-/// The format of partitions whose offsets are used again.
-const REUSED_PARTITION_FORMAT: u32 = 3;
-/// The format of modules with a trial. The others keep format 1.
-const TRIAL_FORMAT: u32 = 2;
-/// The format of modules with time limits.
-const MODULE_LIMITS_FORMAT: u32 = 3;
-/// The format of modules from which versions were deleted.
-const MODULE_NUMBERS_FORMAT: u32 = 4;
 
 /// The key of the one row about the cluster as a whole.
 pub(crate) const CLUSTER_KEY: &[u8] = b"cluster";
@@ -116,32 +101,13 @@ struct ProcessorRow<S> {
 impl ClusterRow {
     /// The stored value for an image.
     pub(crate) fn encode(image: &Image) -> Vec<u8> {
-        // Each format says that the file has something that earlier versions must reject.
-        let formats = [
-            // They would serve the data without a login.
-            (3, !image.access.is_empty() || !image.trust.is_unused() || !image.audit.is_unused()),
-            // Their image would lack the declarations of SQL.
-            (4, !image.declarations.is_empty() || !image.functions.is_empty()),
-            // They would not find the cold records.
-            (5, image.store.is_some() || !image.stored.is_empty()),
-            // They do not know these fields.
-            (6, image.nodes.0.values().any(|node| !node.kafka_listeners.is_empty())),
-            (7, image.store.as_ref().is_some_and(|store| !store.health.is_empty())),
-            // Their image would lack these rows.
-            (8, !image.registry.is_unused()),
-            (9, !image.webhooks.is_empty()),
-            (10, !image.inlets.is_empty()),
-            (11, !image.projects.is_empty()),
-            (12, !image.mirrors.is_empty()),
-        ];
-        let format = formats.iter().rfind(|(_, is_needed)| *is_needed).map_or(CLUSTER_FORMAT, |(format, _)| *format);
         let cluster_id = image.cluster_id;
         let next_producer_id = image.next_producer_id;
-        encode(format, Self { cluster_id, next_producer_id, nodes: image.nodes.clone() })
+        encode(CLUSTER_FORMAT, Self { cluster_id, next_producer_id, nodes: image.nodes.clone() })
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
-        decode(NEWEST_CLUSTER_FORMAT, value)
+        decode(CLUSTER_FORMAT, value)
     }
 }
 
@@ -158,21 +124,13 @@ pub(crate) fn decode_identity(value: &[u8]) -> Result<(Identity, bool), String> 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.
 pub(crate) fn encode_topic(topic: &TopicImage) -> Vec<u8> {
     let &TopicImage { id, version, follows_confluent, has_page_writes, .. } = topic;
-    let format = if has_page_writes {
-        PAGES_TOPIC_FORMAT
-    } else if follows_confluent {
-        CONFLUENT_TOPIC_FORMAT
-    } else {
-        TOPIC_FORMAT
-    };
     let config = topic.config.clone();
-    encode(format, TopicRow { id, version, config, follows_confluent, has_page_writes, partitions: Vec::new() })
+    encode(TOPIC_FORMAT, TopicRow { id, version, config, follows_confluent, has_page_writes, partitions: Vec::new() })
 }
 
 /// Reads a topic's row. The topic has partitions if the row is one of format 1.
 pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, TopicImage), String> {
-    let TopicRow { id, version, config, follows_confluent, has_page_writes, partitions } =
-        decode(PAGES_TOPIC_FORMAT, value)?;
+    let TopicRow { id, version, config, follows_confluent, has_page_writes, partitions } = decode(TOPIC_FORMAT, value)?;
     let partitions = partitions.into_iter().map(Arc::new).collect();
     Ok((name(key, TopicName::new)?, TopicImage { id, version, config, follows_confluent, has_page_writes, partitions }))
 }
@@ -185,19 +143,12 @@ pub(crate) fn partition_key(topic: TopicId, index: PartitionIndex) -> Vec<u8> {
 
 /// A partition: topic and number → stage, epoch, start, replicas.
 pub(crate) fn encode_partition(partition: &PartitionImage) -> Vec<u8> {
-    let format = if partition.reused_from.is_some() {
-        REUSED_PARTITION_FORMAT
-    } else if partition.epoch_start.is_some() {
-        PARTITION_FORMAT
-    } else {
-        FORMAT
-    };
-    encode(format, partition)
+    encode(PARTITION_FORMAT, partition)
 }
 
 pub(crate) fn decode_partition(key: &[u8], value: &[u8]) -> Result<(TopicId, PartitionIndex, PartitionImage), String> {
     let (topic, index) = decode_partition_key(key)?;
-    Ok((topic, index, decode(REUSED_PARTITION_FORMAT, value)?))
+    Ok((topic, index, decode(PARTITION_FORMAT, value)?))
 }
 
 /// Reads a [`partition_key`].
@@ -226,19 +177,13 @@ pub(crate) fn encode_module(module: &ModuleImage) -> Vec<u8> {
         record_ms: module.record_ms,
         start_ms: module.start_ms,
     };
-    let format = match (row.record_ms.or(row.start_ms), &row.trial) {
-        _ if row.numbers.is_some() => MODULE_NUMBERS_FORMAT,
-        (Some(_), _) => MODULE_LIMITS_FORMAT,
-        (None, Some(_)) => TRIAL_FORMAT,
-        (None, None) => FORMAT,
-    };
-    encode(format, row)
+    encode(MODULE_FORMAT, row)
 }
 
 /// Reads a module's row. The module has no versions yet.
 pub(crate) fn decode_module(key: &[u8], value: &[u8]) -> Result<(ModuleName, ModuleImage), String> {
     let ModuleRow { owner, active_version: active, numbers, trial, record_ms, start_ms } =
-        decode(MODULE_NUMBERS_FORMAT, value)?;
+        decode(MODULE_FORMAT, value)?;
     let owner = Principal::named(&owner);
     let module = ModuleImage { owner, active, versions: Vec::new(), numbers, trial, record_ms, start_ms };
     Ok((name(key, ModuleName::new)?, module))

@@ -59,6 +59,13 @@ pub(super) struct Contents {
     up_to_date: Arc<Image>,
 }
 
+impl Contents {
+    /// Whether the topics have the format from before there were clusters.
+    pub(super) fn predates_clusters(&self) -> bool {
+        !Arc::ptr_eq(&self.image, &self.up_to_date)
+    }
+}
+
 impl Store {
     /// Opens the file in `data_dir`, or creates it if there is none and `may_be_new`.
     ///
@@ -228,6 +235,11 @@ fn make_private(file: &dyn File, path: &Path) {
     if let Err(error) = file.and_then(|file| file.set_permissions(Permissions::from_mode(0o600))) {
         tracing::warn!(path = %path.display(), %error, "cannot make the metadata private, so other users may read its secrets");
     }
+}
+
+/// Whether the directory has the file. If it cannot be listed, [`Store::open`] reports that later.
+pub(super) fn exists(storage: &dyn Storage, data_dir: &Path) -> bool {
+    storage.list(data_dir).is_ok_and(|names| names.iter().any(|name| name == FILE))
 }
 
 pub(super) fn open_error(data_dir: &Path, detail: &str) -> OpenError {

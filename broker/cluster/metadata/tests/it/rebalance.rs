@@ -152,11 +152,10 @@ fn a_rebalance_skips_what_has_changed_and_waits_for_a_dead_node() {
 }
 
 #[test]
-fn only_the_newer_command_spreads_a_topic_and_only_a_cluster_that_knows_it_gets_it() {
+fn only_the_newer_command_spreads_a_topic_and_a_single_node_does_not_get_it() {
     let image = cluster([3, 1], "old", 9, json!({}));
     let plain = creation(&image, "t", 4, json!({"replication.factor": 2}));
     let spread = image.with_spread(Command::All(vec![plain.clone()]));
-    assert!(plain.to_bytes().starts_with(br#"{"format":3"#) && spread.to_bytes().starts_with(br#"{"format":9"#));
     // The first result is that of all earlier versions.
     for (command, expected) in
         [(&plain, json!([[4, 1], [2, 4], [3, 4], [1, 4]])), (&spread, json!([[4, 1], [2, 3], [1, 4], [3, 2]]))]
@@ -165,12 +164,7 @@ fn only_the_newer_command_spreads_a_topic_and_only_a_cluster_that_knows_it_gets_
         apply(&mut image, command);
         assert_eq!(replicas(&image, "t"), expected);
     }
-    let mut older = nothing();
-    join(&mut older, 1, 7);
-    join(&mut older, 1, FEATURE_LEVEL);
-    for image in [older, cluster([1, 0], "old", 1, json!({}))] {
-        assert_eq!(image.with_spread(plain.clone()), plain);
-    }
+    assert_eq!(cluster([1, 0], "old", 1, json!({})).with_spread(plain.clone()), plain);
 }
 
 #[test]

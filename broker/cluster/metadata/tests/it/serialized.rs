@@ -16,6 +16,13 @@ use levada_model::{
 use serde_json::json;
 use uuid::Uuid;
 
+/// The same bytes with the format of 0.4.0, which every command has that 0.4.0 can read.
+fn as_written_today(earlier: &(impl AsRef<[u8]> + ?Sized)) -> Vec<u8> {
+    let earlier = earlier.as_ref();
+    let comma = earlier.iter().position(|byte| *byte == b',').expect("the format comes first");
+    [br#"{"format":19"#, &earlier[comma..]].concat()
+}
+
 fn topic(name: &str) -> TopicName {
     TopicName::new(name).expect("a name")
 }
@@ -127,7 +134,7 @@ fn commands() -> Vec<(Command, &'static str)> {
 fn the_bytes_of_each_command_stay_as_they_are() {
     for (command, bytes) in commands() {
         let bytes = format!(r#"{{"format":3,"command":{bytes}}}"#);
-        assert_eq!(String::from_utf8(command.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(command.to_bytes(), as_written_today(&bytes));
         assert_eq!(Command::from_bytes(bytes.as_bytes()), Ok(command));
     }
 }
@@ -148,12 +155,12 @@ fn the_bytes_of_commands_about_state_stay_as_they_are() {
     ] {
         let bytes = format!(r#"{{"format":3,"command":{{"{command}":{{"name":"p",{fields}}}}}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
 #[test]
-fn only_the_newer_fields_of_a_processor_need_a_newer_format() {
+fn the_bytes_of_the_later_fields_of_a_processor_stay_as_they_are() {
     let spec = r#"{"sources":[{"topic":"a","start":"latest"SOURCE}],"timestamp":null,"steps":[],"aggregation":{"group_by":null,"window":null,"aggregate":AGGREGATE,"emit":"changes","idle_ms":null,"late":null,"sink_key":"window"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
     let count = r#""count""#;
     let stateful = r#"{"stateful":{"module":"m@2","config":"{}","clock":"wall","grace_ms":1,"ttl_ms":2,"outputs":[["more","c"]]}}"#;
@@ -175,21 +182,21 @@ fn only_the_newer_fields_of_a_processor_need_a_newer_format() {
         let put = format!(r#"{{"put_processor":{{"name":"p","owner":"ann","spec":{spec}}}}}"#);
         let bytes = format!(r#"{{"format":{format},"command":{put}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
 #[test]
-fn the_upload_of_a_stateful_module_needs_format_12() {
+fn the_bytes_of_the_upload_of_a_stateful_module_stay_as_they_are() {
     let (_, put) =
         commands().into_iter().find(|(command, _)| matches!(command, Command::PutModule { .. })).expect("an example");
     let bytes = format!(r#"{{"format":12,"command":{}}}"#, put.replace("transform", "stateful"));
     let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-    assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+    assert_eq!(read.to_bytes(), as_written_today(&bytes));
 }
 
 #[test]
-fn a_document_with_a_newer_field_has_the_newer_format_also_within_a_reset() {
+fn the_bytes_of_keys_and_times_in_a_definition_stay_as_they_are_also_within_a_reset() {
     let spec = r#"{"sources":[],"timestamp":"/t",UNIT"steps":[],"aggregation":{"group_by":KEY,"window":{"shape":{"tumbling":{"size_ms":10}},"grace_ms":1OFFSET},"aggregate":"count","emit":"final","idle_ms":null,"late":null,"sink_key":"group"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
     for (unit, key, offset, format) in [
         ("", "null", "", 3),
@@ -205,7 +212,7 @@ fn a_document_with_a_newer_field_has_the_newer_format_also_within_a_reset() {
         for command in [put, reset] {
             let bytes = format!(r#"{{"format":{format},"command":{command}}}"#);
             let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-            assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+            assert_eq!(read.to_bytes(), as_written_today(&bytes));
         }
     }
 }
@@ -230,20 +237,26 @@ fn the_bytes_of_commands_about_nodes_and_replicas_stay_as_they_are() {
             .replace("DETAILS", r#""details":{"address":"a:1","kafka_address":"a:2","rack":null,"feature_level":1}"#)
             .replace("ID", r#""00000000-0000-0000-0000-000000000001""#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
 #[test]
 fn the_bytes_of_the_listeners_of_a_node_stay_as_they_are() {
     let bytes = r#"{"format":9,"command":{"set_listeners":{"node":2,"kafka":{"inside":"a:1"}}}}"#;
-    assert_eq!(Command::from_bytes(bytes.as_bytes()).expect("this version knows it").to_bytes(), bytes.as_bytes());
+    assert_eq!(
+        Command::from_bytes(bytes.as_bytes()).expect("this version knows it").to_bytes(),
+        as_written_today(bytes)
+    );
 }
 
 #[test]
 fn the_bytes_of_a_raised_level_stay_as_they_are() {
     let bytes = r#"{"format":17,"command":{"raise_level":{"level":16,"nodes":[[2,5]]}}}"#;
-    assert_eq!(Command::from_bytes(bytes.as_bytes()).expect("this version knows it").to_bytes(), bytes.as_bytes());
+    assert_eq!(
+        Command::from_bytes(bytes.as_bytes()).expect("this version knows it").to_bytes(),
+        as_written_today(bytes)
+    );
 }
 
 #[test]
@@ -261,7 +274,7 @@ fn the_bytes_of_the_restore_of_a_topic_stay_as_they_are() {
     ] {
         let bytes = format!(r#"{{"format":11,"command":{command}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
@@ -276,7 +289,7 @@ fn the_bytes_of_a_trial_stay_as_they_are() {
     ] {
         let bytes = format!(r#"{{"format":12,"command":{command}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
@@ -287,7 +300,7 @@ fn the_bytes_of_an_inlet_stay_as_they_are() {
         let bytes =
             format!(r#"{{"format":17,"command":{{"put_inlet":{{"name":"i","inlet":{{{fields},"login":{login}}}}}}}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
@@ -309,7 +322,7 @@ fn the_bytes_of_a_mirror_stay_as_they_are() {
     for change in puts.iter().map(String::as_str).chain(others) {
         let bytes = format!(r#"{{"format":18,"command":{{"change_mirror":{{"name":"m","change":{change}}}}}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
@@ -329,7 +342,7 @@ fn the_bytes_of_a_webhook_stay_as_they_are() {
     ] {
         let bytes = format!(r#"{{"format":{format},"command":{command}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+        assert_eq!(read.to_bytes(), as_written_today(&bytes));
     }
 }
 
@@ -338,7 +351,7 @@ fn the_bytes_of_a_topic_that_follows_confluent_stay_as_they_are() {
     let topic = r#""name":"a","id":"00000000-0000-0000-0000-000000000001","partitions":1,"config":{}"#;
     let bytes = format!(r#"{{"format":16,"command":{{"create_topic":{{{topic},"follows_confluent":true}}}}}}"#);
     let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
-    assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+    assert_eq!(read.to_bytes(), as_written_today(&bytes));
 }
 
 #[test]
@@ -361,7 +374,7 @@ fn the_bytes_of_results_stay_as_they_are() {
     ];
     for (result, bytes) in results {
         let bytes = format!(r#"{{"format":3,"result":{bytes}}}"#);
-        assert_eq!(String::from_utf8(encode_result(&result)).expect("JSON"), bytes);
+        assert_eq!(encode_result(&result), as_written_today(&bytes));
         assert_eq!(decode_result(bytes.as_bytes()), Ok(result));
     }
 }
@@ -369,7 +382,7 @@ fn the_bytes_of_results_stay_as_they_are() {
 #[test]
 fn the_bytes_of_the_note_of_page_writes_stay_as_they_are() {
     let bytes = br#"{"format":17,"command":{"note_page_writes":{"topic":"00000000-0000-0000-0000-000000000007"}}}"#;
-    assert_eq!(Command::from_bytes(bytes).expect("a command").to_bytes(), bytes);
+    assert_eq!(Command::from_bytes(bytes).expect("a command").to_bytes(), as_written_today(bytes));
 }
 
 #[test]

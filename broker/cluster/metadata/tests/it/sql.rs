@@ -3,8 +3,8 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use levada_metadata::{Command, DocumentFeature, Image, ProcessorSpec, Refusal, StateImage, StateLayout};
-use levada_model::{Feature, ModuleName, Principal, ProcessorName, TopicId, TopicName};
+use levada_metadata::{Command, Image, ProcessorSpec, Refusal, StateImage, StateLayout};
+use levada_model::{ModuleName, Principal, ProcessorName, TopicId, TopicName};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -108,28 +108,20 @@ fn only_the_fixed_parts_of_sql_conflict_with_a_state() {
 }
 
 #[test]
-fn each_part_of_sql_needs_the_newest_format_and_names_its_modules() {
+fn each_part_of_sql_names_its_modules() {
     let count = json!("count");
     let call = json!({ "call": { "module": "m", "config": "{}", "text": "{}" } });
-    for (aggregate, more, field, modules) in [
-        (&count, json!({}), None, 0),
-        (&count, json!({ "sql": { "row": "{}", "fixed": [] } }), Some("/row"), 0),
-        (&count, json!({ "sql": { "sink_row": "{}", "fixed": [] } }), Some("/sink/row"), 0),
-        (&count, json!({ "steps": [{ "select": "{}" }] }), Some("/steps/0/select"), 0),
-        (&count, json!({ "steps": [call] }), Some("/steps/0/call"), 1),
-        (&json!({ "sql": { "text": "{}", "module": ["m", "{}"] } }), json!({}), Some("/aggregate/sql"), 1),
-        (&json!({ "join": { "text": "{}", "steps": [[call], [call]] } }), json!({}), Some("/join"), 2),
-        (&json!({ "table": "{}" }), json!({}), Some("/table"), 0),
+    for (aggregate, more, modules) in [
+        (&count, json!({}), 0),
+        (&count, json!({ "sql": { "row": "{}", "fixed": [] } }), 0),
+        (&count, json!({ "sql": { "sink_row": "{}", "fixed": [] } }), 0),
+        (&count, json!({ "steps": [{ "select": "{}" }] }), 0),
+        (&count, json!({ "steps": [call] }), 1),
+        (&json!({ "sql": { "text": "{}", "module": ["m", "{}"] } }), json!({}), 1),
+        (&json!({ "join": { "text": "{}", "steps": [[call], [call]] } }), json!({}), 2),
+        (&json!({ "table": "{}" }), json!({}), 0),
     ] {
-        let spec = spec("a", "b", aggregate, more);
-        assert_eq!(
-            spec.features(),
-            field.map(|field| DocumentFeature::at(Feature::Sql, field)).into_iter().collect::<Vec<_>>()
-        );
-        assert_eq!(spec.modules().count(), modules);
-        let command = Command::Audited { entries: Vec::new(), command: Box::new(put("p", spec, layout(1, false))) };
-        let stored: Value = serde_json::from_slice(&command.to_bytes()).expect("JSON");
-        assert_eq!(stored["format"], if field.is_some() { 7 } else { 6 }, "{field:?}");
+        assert_eq!(spec("a", "b", aggregate, more).modules().count(), modules);
     }
 }
 

@@ -60,7 +60,7 @@ pub struct LeaderMarks {
     pub local_start: Option<Offset>,
     /// The end of the tombstones and markers that compaction has removed. A copy lacks them too.
     pub dropped_end: Offset,
-    /// What compaction has removed from the leader's log, if the batches have holes. It needs `Feature::Removals`.
+    /// What compaction has removed from the leader's log, if the batches have holes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removal: Option<Removal>,
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::{PartitionLog, StorageError};
-use levada_model::{ClusterError, Feature, Incarnation, LeaderEpoch, NodeId, Offset, TopicName};
+use levada_model::{ClusterError, Incarnation, LeaderEpoch, NodeId, Offset, TopicName};
 use levada_replication::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierFacts};
 use tokio::time::timeout;
 
@@ -103,9 +103,7 @@ impl Partition {
         changed?;
         self.report_unclean_election(assignment);
         let Some(log) = &mut *log else { return Ok(()) };
-        // Without the feature, this node may return to a program that cannot recover such a log.
-        let is_known = assignment.view.nodes.has(Feature::UnsyncedRolls);
-        log.allow_unsynced_rolls(is_known && self.page_cache.load(Ordering::Acquire));
+        log.allow_unsynced_rolls(self.page_cache.load(Ordering::Acquire));
         if self.leads_in() > led_in && self.directory.fenced().is_none() {
             self.flush(log)?;
         }

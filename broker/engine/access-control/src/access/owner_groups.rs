@@ -9,7 +9,7 @@ use std::time::Duration;
 use levada_access::{AccessChange, ExternalIdentity, LastLogin, Subject};
 use levada_metadata::Command;
 use levada_model::limits::ACCESS_CHANGES_MAX;
-use levada_model::{DenialCause, Denied, Feature, Login, Principal, Timestamp};
+use levada_model::{DenialCause, Denied, Login, Principal, Timestamp};
 use levada_threads::boxed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -34,7 +34,7 @@ pub(super) struct PendingLogin {
 impl Access {
     /// Whether owners have the groups of their last SSO login.
     pub fn remembers_groups(&self) -> bool {
-        self.owner_groups_ms.is_some() && self.metadata.image().nodes.has(Feature::OwnerGroups)
+        self.owner_groups_ms.is_some()
     }
 
     /// When the remembered groups of a principal expire.

@@ -7,7 +7,7 @@ use levada_model::{CollectTree, GroupName};
 
 use super::Coordinator;
 use crate::records::{Key, SettingsRecord};
-use crate::{CoordinatorRecord, Now, Step, TopicsView};
+use crate::{CoordinatorRecord, Now, Step};
 
 /// The maximum number of groups with settings at one coordinator. Settings never expire.
 pub const CONFIGURED_GROUPS_MAX: usize = 1_000;
@@ -22,13 +22,7 @@ impl Coordinator {
 
     /// Sets or (none) resets the assignor that replaces the votes of a group's members, and rebalances the group. The
     /// result is as for the time-out.
-    pub fn set_assignor(
-        &mut self,
-        now: Now,
-        topics: &dyn TopicsView,
-        group: &GroupName,
-        assignor: Option<Arc<str>>,
-    ) -> Step<bool> {
+    pub fn set_assignor(&mut self, now: Now, group: &GroupName, assignor: Option<Arc<str>>) -> Step<bool> {
         let stored =
             self.store_settings(group, SettingsRecord { session_timeout_ms: self.session_timeout(group), assignor });
         if stored.records.is_empty() || !self.groups.contains_key(group) {
@@ -36,7 +30,7 @@ impl Coordinator {
         }
         let mut step = self.at(now, group, |group, ctx| {
             group.request_rebalance(ctx);
-            group.classic_assignor_changed(ctx, topics);
+            group.classic_assignor_changed(ctx);
             true
         });
         step.records.extend(stored.records);

@@ -22,8 +22,7 @@ pub struct NewQueue {
     pub epoch: QueueEpoch,
     /// The name of the principal of the request. The queue counts towards its share of the limits.
     pub creator: Arc<str>,
-    /// The owner, if the request names the topic for dead letters. None while a node cannot read the record with an
-    /// owner.
+    /// The owner, if the request names the topic for dead letters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<QueueOwner>,
 }

@@ -38,7 +38,6 @@ pub struct TransactionCoordinator {
     responses: StoredResponses,
     /// Ids with an open or ending transaction.
     open: usize,
-    allows_reservations: bool,
     elections: Option<Arc<dyn ElectionsView>>,
     processors: Option<Arc<dyn ProcessorsView>>,
 }
@@ -53,16 +52,9 @@ impl TransactionCoordinator {
             due: Timers::default(),
             responses: StoredResponses::default(),
             open: 0,
-            allows_reservations: false,
             elections: None,
             processors: None,
         }
-    }
-
-    /// Lets a processor's id reserve the participants that it adds, so that its later transactions add them without a
-    /// record. Every node that may load this coordinator must know such records.
-    pub fn allow_reservations(&mut self) {
-        self.allows_reservations = true;
     }
 
     /// Makes the ids of deleted processors expire early. Call it before the replay.
@@ -204,7 +196,7 @@ impl TransactionCoordinator {
     }
 
     /// Adds partitions to a transaction. The records of this step must be durable before the first append to the
-    /// partitions. Known and [reserved](Self::allow_reservations) partitions cause no record.
+    /// partitions. Known and reserved partitions cause no record.
     pub fn add_partitions(
         &mut self,
         now: Now,
@@ -406,19 +398,9 @@ impl TransactionCoordinator {
         let was_open = entry.is_open();
         let counts = TransactionCounts::default();
         let options = &self.options;
-        let allows_reservations = self.allows_reservations;
         let elections = self.elections.as_deref();
         let processors = self.processors.as_deref();
-        let mut ctx = Context {
-            now,
-            options,
-            allows_reservations,
-            elections,
-            processors,
-            markers: Vec::new(),
-            completed: false,
-            counts,
-        };
+        let mut ctx = Context { now, options, elections, processors, markers: Vec::new(), completed: false, counts };
         let result = event(entry, &mut ctx);
         let mut step = TransactionStep {
             result,

@@ -51,8 +51,6 @@ pub(super) struct Entry {
     is_epoch_from_load: bool,
     /// The reserved participants that commits have used since unused ones were last dropped.
     used_reservations: Participants,
-    /// The unclean elections that came before their partitions were added, stored or not.
-    elections: UncleanElections,
     /// The result of the last start since the coordinator was loaded.
     pub(super) last_start: Option<Producer>,
 }
@@ -81,7 +79,6 @@ struct OpenTransaction {
 pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) options: &'a TransactionOptions,
-    pub(super) allows_reservations: bool,
     pub(super) elections: Option<&'a dyn ElectionsView>,
     pub(super) processors: Option<&'a dyn ProcessorsView>,
     pub(super) markers: Vec<WriteMarkers>,
@@ -112,7 +109,6 @@ impl Entry {
     pub(super) fn replayed(id: TransactionalId, record: TransactionRecord) -> Self {
         Self {
             id,
-            elections: record.elections.clone(),
             record,
             stored: true,
             changed: false,

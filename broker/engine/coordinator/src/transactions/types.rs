@@ -25,8 +25,6 @@ pub type UncleanElections = BTreeMap<TopicPartition, LeaderEpoch>;
 pub trait ElectionsView: Debug + Send + Sync {
     /// Returns the participants' last unclean elections. A group counts as its partition of `__consumer_offsets`.
     fn last_unclean(&self, participants: &Participants) -> UncleanElections;
-    /// Whether every node that may load the coordinator can read a record with elections.
-    fn may_store(&self) -> bool;
 }
 
 /// What a coordinator needs to know about processors.

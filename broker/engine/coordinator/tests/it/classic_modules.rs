@@ -266,15 +266,14 @@ fn a_new_version_starts_a_rebalance_also_during_a_failover_but_a_failover_alone_
 
 #[test]
 fn an_upgrade_moves_no_partition_until_the_next_version_of_the_module() {
-    let mut consumers = Consumers::with_module("range");
-    consumers.world.topics.has_classic_assignors = false;
+    let mut consumers = Consumers::new("range");
+    consumers.start(None, &["t"]);
+    consumers.start(None, &["t"]);
     consumers.run(10);
-    consumers.activate_version();
-    consumers.assert_no_rebalance();
-    assert_eq!(consumers.world.describe().assignor, None);
-
-    consumers.world.topics.has_classic_assignors = true;
-    consumers.follow_metadata();
+    // Releases before 0.4.0 stored the setting, and left the assignment to the leader.
+    let mut with_setting = Consumers::new("range");
+    with_setting.set_assignor(Some(MODULE));
+    consumers.world.log.0.splice(..0, with_setting.world.log.0);
     consumers.fail_over();
     consumers.assert_no_rebalance();
     assert_eq!(consumers.shares(), leaders_shares());

@@ -36,7 +36,6 @@ pub(crate) struct Topics {
     pub(crate) end: u64,
     /// The active version of every assignor.
     pub(crate) module_version: Option<u32>,
-    pub(crate) has_classic_assignors: bool,
 }
 
 impl Topics {
@@ -91,10 +90,6 @@ impl TopicsView for Topics {
 
     fn assignor_version(&self, _: &str) -> Option<u32> {
         self.module_version
-    }
-
-    fn has_classic_assignors(&self) -> bool {
-        self.has_classic_assignors
     }
 }
 

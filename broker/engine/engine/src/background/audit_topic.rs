@@ -12,7 +12,7 @@ use levada_access_control::TallyKind;
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::Command;
 use levada_model::limits::{AUDIT_RETENTION_MS, AUDIT_SUM_PERIOD_MS};
-use levada_model::{Feature, Offset, PartitionIndex, Principal, Record, TopicName};
+use levada_model::{Offset, PartitionIndex, Principal, Record, TopicName};
 use levada_node_context::Context;
 use levada_partition::{Isolation, NewAppend};
 use levada_reads::PartitionReader;
@@ -117,7 +117,7 @@ impl AuditTopic {
         // The command itself changes nothing.
         let command = Box::new(Command::ForgetAudit { before: 0 });
         let command = Command::Audited { entries: taken.iter().cloned().map(Arc::new).collect(), command };
-        let is_stored = metadata.image().nodes.has(Feature::Audit) && metadata.propose(command).await.is_ok();
+        let is_stored = metadata.propose(command).await.is_ok();
         if !is_stored {
             access.tally.put_back(kind, taken);
         }

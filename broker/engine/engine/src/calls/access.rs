@@ -11,7 +11,7 @@ use levada_access_control::LoginMode;
 use levada_engine_errors::AccessError;
 use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
-use levada_model::{DenialCause, Denied, Feature, Operation, Principal, Resource, Timestamp};
+use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
 use levada_node_context::{ANSWER_WAIT_MAX, CatchUp};
 use levada_peers::PeerCall;
 use levada_threads::boxed;
@@ -134,7 +134,7 @@ impl Engine {
         who: &Principal,
         changes: Vec<AccessChange>,
     ) -> Result<Arc<AccessImage>, AccessError> {
-        self.check_access_level().await?;
+        self.parts.context.metadata.catch_up().await?;
         let image = self.access_control().image();
         if !image.has_principals() && changes.iter().any(AccessChange::stores_subject) {
             // Securing the cluster cannot be undone, so a change that would be refused must not do it.
@@ -143,12 +143,6 @@ impl Engine {
             self.require_node_keys(who).await?;
         }
         Ok(self.propose_and_spread(who, Command::ChangeAccess(changes)).await?.access.clone())
-    }
-
-    /// Checks that all nodes know the commands about principals and keys.
-    pub(super) async fn check_access_level(&self) -> Result<(), AccessError> {
-        self.parts.context.metadata.catch_up().await?;
-        Ok(self.parts.context.metadata.image().nodes.require(Feature::Logins)?)
     }
 
     /// Returns when all nodes that answer in time have the change, so that a new token works at once at any node.

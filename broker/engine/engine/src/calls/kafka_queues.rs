@@ -99,7 +99,7 @@ impl Engine {
     pub async fn queue_settings(&self, who: &Principal, queue: &GroupName) -> Result<QueueConfig, QueueError> {
         self.authorize(who, Operation::Describe, Resource::Group(queue))?;
         let config = match self.parts.queues.route(queue).await {
-            Err(QueueError::OlderNode(_) | QueueError::NotFound(_)) => QueueConfig::default(),
+            Err(QueueError::NotFound(_)) => QueueConfig::default(),
             route => route?.queue_config(queue.clone()).await?,
         };
         if config.dead_letter_topic.as_ref().is_some_and(|topic| !self.sees_topic(who, topic)) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use levada_access::{Credential, LoginError, Secret, SecretKind};
 use levada_access_control::{Access, AccessCheck, Logins, Meter, Presented};
-use levada_model::{Denied, Feature, Operation, Principal, RequestSource, Resource};
+use levada_model::{Denied, Operation, Principal, RequestSource, Resource};
 use levada_node_context::ANSWER_WAIT_MAX;
 use levada_peers::PeerCall;
 use levada_threads::boxed;
@@ -95,7 +95,7 @@ impl Engine {
     async fn fetch_login_code(&self, text: &str) {
         let context = &self.parts.context;
         let Some(id) = SecretKind::LoginCode.id_in(text) else { return };
-        if context.access.has_login_code(id) || !context.metadata.image().nodes.has(Feature::SharedLoginCodes) {
+        if context.access.has_login_code(id) {
             return;
         }
         let answers = context.ask_others(&TakeLoginCode(Secret::new(text.to_owned())), ANSWER_WAIT_MAX).await;

@@ -81,7 +81,7 @@ impl Engine {
     /// another one has the same previous version.
     ///
     /// # Errors
-    /// Also [`ModuleError::NoTrial`] and [`ModuleError::OlderNode`].
+    /// Also [`ModuleError::NoTrial`].
     #[boxed]
     pub async fn try_module(
         &self,
@@ -97,7 +97,7 @@ impl Engine {
     /// as it is.
     ///
     /// # Errors
-    /// Also [`ModuleError::TimeLimit`] and [`ModuleError::OlderNode`].
+    /// Also [`ModuleError::TimeLimit`].
     #[boxed]
     pub async fn limit_module(
         &self,

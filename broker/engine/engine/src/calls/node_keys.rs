@@ -27,7 +27,7 @@ impl Engine {
     #[boxed]
     pub async fn secure_cluster(&self, who: &Principal) -> Result<(), AccessError> {
         self.authorize_management(who)?;
-        self.check_access_level().await?;
+        self.parts.context.metadata.catch_up().await?;
         if !self.parts.membership.has_tls() {
             return Err(AccessError::invalid("the transport between these nodes has no TLS".to_owned()));
         }

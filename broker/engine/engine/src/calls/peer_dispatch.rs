@@ -5,9 +5,7 @@ use levada_node_context::CatchUp;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_reads::ReadOutline;
 use levada_replicas::FetchCall;
-use levada_running_coordinators::{
-    GroupKind, GroupSelection, LeaderEpochs, ReadGroupActivity, ReadOutlooks, ShardCall, TransactionKind,
-};
+use levada_running_coordinators::{GroupKind, GroupSelection, LeaderEpochs, ReadOutlooks, ShardCall, TransactionKind};
 use levada_threads::boxed;
 use levada_topic_catalog::{KeyLockCall, PartitionCalls, WatchMarks};
 
@@ -69,11 +67,6 @@ impl Engine {
             ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve_peer(call)).await,
             ShardCall::<TransactionKind>::NAME => {
                 peers.serve(message, |call| parts.transactions.shards().serve_peer(call)).await
-            }
-            ReadGroupActivity::NAME => {
-                peers
-                    .serve(message, |ReadGroupActivity| async { parts.groups.activity_here(&GroupSelection::All).0 })
-                    .await
             }
             GroupSelection::NAME => {
                 peers.serve(message, |call: GroupSelection| async move { parts.groups.activity_here(&call) }).await

@@ -13,8 +13,7 @@ use levada_model::limits::{
     TICKET_SUBJECT_BYTES_MAX, TICKET_TOPICS_MAX, TICKET_WRITES_MAX,
 };
 use levada_model::{
-    DenialCause, Denied, Feature, Header, Login, Operation, Principal, Record, Resource, TicketRights, TicketSubject,
-    TopicName,
+    DenialCause, Denied, Header, Login, Operation, Principal, Record, Resource, TicketRights, TicketSubject, TopicName,
 };
 use levada_node_context::CatchUp;
 use levada_threads::boxed;
@@ -63,10 +62,6 @@ impl Engine {
         let subject =
             subject.or_else(|| ticket_rights.is_some().then(|| TicketSubject::own_name(u64::from_be_bytes(random()))));
         let has_subject = subject.is_some();
-        if has_subject {
-            // An older node would ignore the subject, the queries and the writes.
-            self.check_level(Feature::PageTickets).await?;
-        }
         let mut image = context.access.image();
         if image.settings.ticket_key.is_none() {
             image = self.propose_access(who, vec![AccessChange::InitTicketKey(TicketKey::new(random()))]).await?;
@@ -92,7 +87,6 @@ impl Engine {
             if secret.expose().len() > TICKET_BYTES_MAX {
                 return Err(too_long(secret.expose().len()));
             }
-            self.check_level(Feature::CompressedTickets).await?;
         }
         Ok(Issued { secret, expires })
     }
@@ -128,21 +122,13 @@ impl Engine {
         let context = &self.parts.context;
         let image = context.metadata.image();
         let Some(topic) = image.topics.get(name) else { return };
-        if topic.has_page_writes || !image.nodes.has(Feature::PageTimes) {
+        if topic.has_page_writes {
             return;
         }
         match context.metadata.propose(Command::NotePageWrites { topic: topic.id }).await {
             Ok(_) => drop(context.ask_others(&CatchUp, SPREAD_WAIT_MAX).await),
             Err(error) => tracing::debug!(topic = %name, %error, "the writes of pages were not noted"),
         }
-    }
-
-    async fn check_level(&self, feature: Feature) -> Result<(), AccessError> {
-        let metadata = &self.parts.context.metadata;
-        if !metadata.image().nodes.has(feature) {
-            metadata.catch_up().await?;
-        }
-        Ok(metadata.image().nodes.require(feature)?)
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_api::ClockSkew;
-use levada_model::{Clock, Feature, NodeId, Timestamp, ordered};
+use levada_model::{Clock, NodeId, Timestamp, ordered};
 use levada_node_context::Context;
 use levada_partition::{CLOCK_SKEW_MS_MAX, NodeClock};
 use levada_peers::PeerCall;
@@ -145,7 +145,7 @@ impl Clocks {
     }
 
     fn can_compare(&self) -> bool {
-        !self.context.is_alone() && self.context.metadata.image().nodes.has(Feature::ClockComparisons)
+        !self.context.is_alone()
     }
 
     async fn read(&self, node: NodeId) -> Option<(NodeId, Reading)> {

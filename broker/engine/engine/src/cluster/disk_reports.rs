@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_model::{Feature, NodeId};
+use levada_model::NodeId;
 use levada_node_context::{Context, DiskReport};
 use levada_peers::PeerCall;
 use levada_threads::run_blocking;
@@ -42,7 +42,6 @@ pub(crate) async fn report_disk(context: Arc<Context>) {
         let begun = Instant::now();
         if let Some(disk) = context.disks.report_of(node)
             && (disk.is_critical() || sent != Some(disk.state) || due <= begun)
-            && context.metadata.image().nodes.has(Feature::NodeReports)
         {
             (sent, due) = (Some(disk.state), begun + REPORT_INTERVAL);
             context.ask_others(&ReportDisk { node, disk }, MEASURE_INTERVAL).await;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_metadata::Image;
-use levada_model::{Feature, NodeId, ordered};
+use levada_model::{NodeId, ordered};
 use levada_node_context::Context;
 use levada_peers::PeerCall;
 use levada_replication::{LinkReport, Links};
@@ -132,7 +132,7 @@ impl LinkMonitor {
 }
 
 fn needs_pings(image: &Image) -> bool {
-    image.nodes.members().count() > 1 && image.nodes.has(Feature::BrokenLinks)
+    image.nodes.members().count() > 1
 }
 
 /// The more important end of a broken link stays in service. A live node comes first, so that the choice never

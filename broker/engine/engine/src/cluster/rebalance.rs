@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_api::DiskState;
 use levada_engine_errors::{AdminError, ClusterError};
 use levada_metadata::{Command, Image, Move, Rebalance, RebalanceChange, RebalancePlan, RebalanceProgress};
-use levada_model::{Feature, NodeId, limits};
+use levada_model::{NodeId, limits};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
@@ -63,9 +63,7 @@ impl ReplicaSizes {
 impl Sizes {
     async fn read(context: &Context, call: ReplicaSizes) -> Self {
         let mut answers = vec![(context.node(), Ok(call.answer(context)))];
-        if context.metadata.image().nodes.has(Feature::Rebalances) {
-            answers.extend(context.ask_others(&call, ANSWER_WAIT_MAX).await);
-        }
+        answers.extend(context.ask_others(&call, ANSWER_WAIT_MAX).await);
         let mut sizes = Self { replicas: BTreeMap::new(), failure: None };
         for (node, answer) in answers {
             for (key, bytes) in answer.map_err(|error| sizes.failure = Some(error)).unwrap_or_default() {
@@ -95,7 +93,6 @@ pub(super) fn full_nodes(context: &Context) -> Vec<NodeId> {
 
 /// Plans a rebalance of this image.
 pub(crate) async fn plan(context: &Context, image: &Arc<Image>) -> Result<RebalancePlan, AdminError> {
-    image.nodes.require(Feature::Rebalances).map_err(|older| AdminError::RebalanceBlocked(older.to_string()))?;
     if let Some(obstacle) = image.rebalance_obstacle() {
         return Err(AdminError::RebalanceBlocked(obstacle));
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// Longest wait for another node.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Asks for the level of a node's program. It has no feature: the rejection by an older node is the answer.
+/// Asks for the level of a node's program.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadProgramLevel;
 

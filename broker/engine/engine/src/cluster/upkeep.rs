@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_metadata::{Command, Image};
-use levada_model::{Feature, NodeId, limits};
+use levada_model::{NodeId, limits};
 use levada_node_context::Context;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -23,8 +23,7 @@ pub(crate) async fn run_upkeep(context: Arc<Context>) {
     while let Some(seen) = changes.read(|count| *count) {
         let image = context.metadata.image();
         // A single node has work here too, if it comes from a larger cluster or from the backup of one.
-        let is_in_charge =
-            context.metadata.controller() == Some(context.node()) && image.nodes.has(Feature::Rebalances);
+        let is_in_charge = context.metadata.controller() == Some(context.node());
         let is_waiting = is_in_charge && run_round(&context, &image, &mut joined).await;
         drop(image);
         let changed = changes.wait_for(|count| (*count != Some(seen)).then_some(()));

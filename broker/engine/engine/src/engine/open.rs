@@ -140,6 +140,9 @@ impl Engine {
         let counted = directory.storage().clone();
         let storage = &*counted;
         let data_dir = &options.data_dir;
+        if options.cluster.hold_upgrade {
+            ReplicatedMetadata::check_held_upgrade(storage, data_dir, &options.cluster)?;
+        }
         let start = start::prepare(storage, data_dir, &directory)?;
         directory.clock().load(storage, data_dir, || start.newest_change(storage, &directory))?;
         // Before the replay and the reserve, which may need their space.

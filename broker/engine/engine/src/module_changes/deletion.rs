@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use levada_engine_errors::ModuleError;
 use levada_metadata::{Command, Image, ModuleUse, module_uses};
 use levada_model::json::read_tree;
-use levada_model::{CollectTree, Feature, ModuleName, ModuleRef, Principal, Timestamp};
+use levada_model::{CollectTree, ModuleName, ModuleRef, Principal, Timestamp};
 use levada_running_coordinators::AssignorVote;
 use levada_threads::run_blocking;
 
@@ -20,7 +20,6 @@ impl ModuleChanges {
         number: u32,
     ) -> Result<(), ModuleError> {
         self.context.catch_up().await?;
-        self.context.metadata.image().nodes.require(Feature::DeletedVersions)?;
         let module = ModuleRef { name: name.clone(), version: Some(number) };
         loop {
             let before = self.context.metadata.image();
@@ -83,7 +82,7 @@ fn check_unneeded(
 
 /// Whether a function in JavaScript has its body in this module.
 pub(super) fn is_code_of_function(image: &Image, name: &ModuleName) -> bool {
-    let declaration = image.functions.get(name).and_then(|text| read_tree(text).ok());
+    let declaration = image.functions.get(name).and_then(|text| read_tree(text.as_str()).ok());
     declaration.is_some_and(|declaration| declaration["script"].is_object())
 }
 

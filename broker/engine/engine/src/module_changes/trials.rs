@@ -7,7 +7,7 @@ use std::time::Duration;
 use levada_engine_errors::ModuleError;
 use levada_extension::{ModuleDescription, ModuleWorld};
 use levada_metadata::{Command, Image, ModuleImage, Rollback, TrialImage};
-use levada_model::{Feature, ModuleName, ModuleRef, Principal, Timestamp};
+use levada_model::{ModuleName, ModuleRef, Principal, Timestamp};
 use tokio::time::{Instant, sleep_until};
 
 use super::followers::Follower;
@@ -88,7 +88,6 @@ impl ModuleChanges {
                 _ => Command::ActivateModule { name, version },
             });
         };
-        image.nodes.require(Feature::Trials)?;
         let previous = proven_version(module, now);
         let new = self.context.modules.load_version(&change.version).await?;
         let old = self.context.modules.version(&ModuleRef { name: name.clone(), version: Some(previous) }).await?;

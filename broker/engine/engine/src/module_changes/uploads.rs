@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use levada_engine_errors::ModuleError;
 use levada_extension::{ModuleDigest, ModuleLoadError, ModuleVersion};
 use levada_metadata::ModuleImage;
-use levada_model::{Feature, ModuleName, Principal, Resource, limits};
+use levada_model::{ModuleName, Principal, Resource, limits};
 use levada_module_registry::{NewScript, host_error};
 use levada_partition::FenceError;
 use levada_threads::{CpuWork, run_blocking, run_for, run_to_completion};
@@ -85,7 +85,6 @@ impl ModuleChanges {
         text: String,
         activate: bool,
     ) -> Result<PutModule, ModuleError> {
-        self.context.metadata.image().nodes.require(Feature::Scripts)?;
         let NewScript { script, version, interpreter_wasm } = self.context.modules.load_new_script(text).await?;
         let digest = version.describe().digest;
         let image = self.context.metadata.image();

@@ -47,12 +47,12 @@ impl fmt::Display for ModuleWarning {
     }
 }
 
-/// Returns the warnings about aggregates that use a module. For `before`, see [`Image::outdated_aggregate`].
-pub(super) fn of_aggregates(image: &Image, before: &Image, module: &ModuleName) -> Vec<ModuleWarning> {
+/// Returns the warnings about aggregates that use a module.
+pub(super) fn of_aggregates(image: &Image, module: &ModuleName) -> Vec<ModuleWarning> {
     let users = image.states.iter().filter(|(name, state)| {
         state.spec.aggregator().is_some_and(|(used, _)| used.name == *module) && !image.is_shadow(name)
     });
-    users.filter_map(|(name, _)| image.outdated_aggregate(name, before)).map(ModuleWarning::Aggregate).collect()
+    users.filter_map(|(name, _)| image.outdated_aggregate(name)).map(ModuleWarning::Aggregate).collect()
 }
 
 /// Returns the warnings for the topics whose partitioner follows the active version of a module.

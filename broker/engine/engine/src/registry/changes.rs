@@ -7,7 +7,7 @@ use levada_metadata::{Applied, Command, Image, RegistryChange, RegistryImage, Re
 use levada_model::{Operation, Principal, Resource, ShareUse, Subject, check_share, leaves_reserve, limits, share_of};
 use levada_node_context::CatchUp;
 
-use super::{Subjects, require_all};
+use super::Subjects;
 use crate::topics::TopicChanges;
 
 /// How long a change waits until the other nodes have it.
@@ -23,7 +23,6 @@ impl TopicChanges {
         change: RegistryChange,
     ) -> Result<Option<Applied>, RegistryError> {
         let subjects = Subjects::of(self.context());
-        require_all(seen, change.features())?;
         // A large schema that is refused, or changes nothing, stays out of the log.
         let changed = seen.registry.with_change(&change);
         let (next, applied) = changed.map_err(|refusal| subjects.explain_refusal(who, &seen.registry, refusal))?;
@@ -38,8 +37,7 @@ impl TopicChanges {
         })?;
         let command = self.context().audited(who, Command::ChangeRegistry(change.clone()));
         let proposed = self.propose_if(command, |now| {
-            require_all(now, change.features()).is_ok()
-                && has_same_input(&change, &seen.registry, &now.registry)
+            has_same_input(&change, &seen.registry, &now.registry)
                 && subjects.check_registry_share(who, &now.registry, new_bytes).is_ok()
         });
         let Some(proposed) = proposed.await? else { return Ok(None) };

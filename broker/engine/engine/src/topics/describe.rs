@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use levada_api::{PartitionState, Tier};
 use levada_metadata::Image;
-use levada_model::{Feature, TopicId};
+use levada_model::TopicId;
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_peers::PeerCall;
 use levada_threads::join_all;
@@ -35,7 +35,7 @@ impl PlacedByKafka {
 
     /// The sum of the other nodes that answer.
     async fn ask_others(context: &Context, topic: &Topic) -> u64 {
-        if topic.state().partitioner.is_none() || !context.metadata.image().nodes.has(Feature::PartitionerReports) {
+        if topic.state().partitioner.is_none() {
             return 0;
         }
         let answers = context.ask_others(&Self(topic.id()), ANSWER_WAIT_MAX).await;

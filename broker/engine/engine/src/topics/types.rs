@@ -27,6 +27,8 @@ pub struct AlterTopic {
     pub config: BTreeMap<String, Option<Value>>,
     /// Change only if the topic is at this version.
     pub if_version: Option<u64>,
+    /// Change the number of partitions although that moves the keys of a compacted topic.
+    pub may_move_keys: bool,
 }
 
 impl AlterTopic {

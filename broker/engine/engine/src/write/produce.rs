@@ -279,7 +279,7 @@ impl RecordWriter {
     }
 
     fn future_topic(&self) -> TopicState {
-        TopicState::to_be(self.num_partitions, &self.context.metadata.image())
+        TopicState::to_be(self.num_partitions)
     }
 
     /// Creates the topic for a request that was checked against the topic's future settings, so that a refused request

@@ -43,6 +43,10 @@ impl ModuleHost for Host {
         self.0.compile(&module(&["transform"], json!({})))
     }
 
+    fn needs_upgrade(&self, wasm: &[u8]) -> bool {
+        self.0.needs_upgrade(wasm)
+    }
+
     fn keep_only(&self, known: &BTreeSet<ModuleDigest>) {
         self.0.keep_only(known);
     }

@@ -2,23 +2,20 @@
 //! registry's calls.
 
 use std::assert_matches;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use levada_engine::{
     Acks, BatchesRequest, Engine, Idempotence, ProduceError, ProduceRecord, ProduceRequest, RecordFault, SchemaCause,
-    StartPosition, TopicError, keep_stored,
+    StartPosition, keep_stored,
 };
 use levada_extension::partition_of_key;
 use levada_fake_host::module;
 use levada_harness::modules::{engine, put};
 use levada_harness::schemas::{OrderForm, Orders, avro_string, framed, register};
-use levada_harness::{Bench, START, create, fetch, me, name, p, produce, record, request, simulate, try_alter};
+use levada_harness::{Bench, START, create, fetch, me, name, p, produce, record, request, try_alter};
 use levada_log::{BatchBuilder, NewBatch};
-use levada_model::{Feature, Header, LeaderEpoch, Offset, Record, SchemaType};
+use levada_model::{Header, LeaderEpoch, Offset, Record, SchemaType};
 use serde_json::json;
-
-use crate::cluster::versions;
 
 const ORDER: &str = r#"{"k":"a","n":1}"#;
 
@@ -166,20 +163,4 @@ async fn a_small_request_that_would_grow_beyond_the_limit_is_refused() {
     register(&engine, "t-value", SchemaType::Avro, &schema.to_string()).await;
     let error = engine.produce(&me(), &name("t"), request(vec![record("k", "{}"); 10_000])).await.expect_err("10 GB");
     assert_eq!(causes(error), (134..10_000).map(|index| (index, SchemaCause::TooLarge)).collect::<Vec<_>>());
-}
-
-#[test]
-fn the_settings_wait_for_the_upgrade_of_the_last_node() {
-    simulate(1, async {
-        let (cluster, level) = versions::start(3, Feature::Schemas.level() - 1, 3).await;
-        create(&cluster.node(1), "t", 1, &[]).await;
-        level.store(Feature::Schemas.level(), Ordering::Relaxed);
-        for node in [1, 2, 3] {
-            let refused = try_alter(&cluster.node(1), "t", &[("schema.required", json!("value"))]).await;
-            assert_matches!(refused, Err(TopicError::OlderNode(_)));
-            versions::upgrade(&cluster, node).await;
-            cluster.in_sync().await;
-        }
-        try_alter(&cluster.node(1), "t", &[("schema.required", json!("value"))]).await.expect("all nodes know it");
-    });
 }

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use levada_engine::Engine;
 use levada_harness::{Bench, Gate, START, create, offsets, produce, record, until};
 use levada_log::{LogIdentity, LogOptions, PartitionLog, ProducerMemory, Recovery, SimStorage};
 use levada_model::{PartitionIndex, TopicId};
@@ -57,19 +56,6 @@ async fn page_cache_appends_continue_while_a_roll_or_the_recovery_point_or_the_m
         if let Some(maintenance) = maintenance {
             maintenance.await.expect("it ends");
         }
-    }
-}
-
-#[tokio::test]
-async fn below_level_15_a_log_stays_readable_for_older_programs() {
-    for (level, version) in [(14, 1), (15, 2)] {
-        let (bench, disk) = Bench::sim();
-        let mut options = bench.options();
-        options.cluster.feature_level = level;
-        let engine = Engine::open(options).expect("it opens");
-        let topic = create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;
-        produce(&engine, "t", vec![record("", "v")]).await;
-        assert_eq!(disk.contents(format!("data/log/{}/0/checkpoint", topic.id))[5], version);
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use levada_coordinator::{Coordinator, GroupState, GroupView, Reading, UncommittedPartition};
-use levada_model::{Feature, GroupName, Offset, PartitionIndex, TopicName, limits, ordered};
+use levada_model::{GroupName, Offset, PartitionIndex, TopicName, limits, ordered};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
 use levada_threads::boxed;
@@ -22,15 +22,6 @@ const ANSWER_WAIT: Duration = Duration::from_millis(400);
 
 /// Groups by name, and the number of all groups of their nodes.
 type SelectedGroups = (BTreeMap<GroupName, GroupActivity>, u64);
-
-/// Asks a node without [`Feature::NodeReports`] for all groups that it coordinates.
-#[derive(Serialize, Deserialize)]
-pub struct ReadGroupActivity;
-
-impl PeerCall for ReadGroupActivity {
-    const NAME: &'static str = "group-activity";
-    type Response = BTreeMap<GroupName, GroupActivity>;
-}
 
 /// Asks a node for some of the groups that it coordinates.
 #[derive(Serialize, Deserialize)]
@@ -84,19 +75,12 @@ impl GroupActivity {
 }
 
 impl Groups {
-    /// The selected groups of all nodes that answer soon. Older nodes add all their other groups.
+    /// The selected groups of all nodes that answer soon.
     #[boxed]
     pub async fn activity(&self, selection: &GroupSelection) -> SelectedGroups {
         let (mut all, mut count) = self.activity_here(selection);
-        let answers: Vec<_> = if self.context.metadata.image().nodes.has(Feature::NodeReports) {
-            let answers = self.context.ask_others(selection, ANSWER_WAIT).await;
-            answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
-        } else {
-            let answers = self.context.ask_others(&ReadGroupActivity, ANSWER_WAIT).await;
-            let answers = answers.into_iter().filter_map(|(_, answer)| answer.ok());
-            answers.map(|groups| (groups.len() as u64, groups)).map(|(count, groups)| (groups, count)).collect()
-        };
-        for (groups, of_node) in answers {
+        let answers = self.context.ask_others(selection, ANSWER_WAIT).await;
+        for (groups, of_node) in answers.into_iter().filter_map(|(_, answer)| answer.ok()) {
             all.extend(groups);
             count += of_node;
         }

@@ -11,7 +11,7 @@ use levada_extension::{
     ModuleDigest, ModuleWork, NATIVE_ASSIGNORS, TopicPartition, native_assignor,
 };
 use levada_model::limits::ASSIGNOR_CONFIG_BYTES_MAX;
-use levada_model::{Feature, GroupName, ModuleRef, Principal, json};
+use levada_model::{GroupName, ModuleRef, Principal, json};
 use levada_module_registry::{Extension, Modules};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, boxed, run_for};
@@ -85,8 +85,7 @@ impl Groups {
     /// Describes a group of Kafka's classic protocol. Also returns a warning if its assignor is set but has no effect.
     pub fn classic_group(&self, view: ClassicView) -> (ClassicGroup, Option<String>) {
         let module_obstacle = if view.has_module_protocol() {
-            let image = self.context.metadata.image();
-            image.nodes.require(Feature::ClassicAssignors).err().map(|older| older.to_string())
+            None
         } else {
             // The members have their own rules, as those of Kafka Streams do.
             let ClassicView { protocol, protocol_type, .. } = &view;

@@ -58,8 +58,6 @@ coordinator_calls! {
     Unconfirmed Principals = principals(group: GroupName, member: Option<MemberId>, instance: Option<InstanceId>)
         -> Vec<Arc<str>>;
 
-    Gathered Summaries = summaries() -> Vec<GroupSummary> => read_durable(Coordinator::groups);
-    // This needs `Feature::GroupPages`.
     Gathered SummariesAfter = summaries_after(after: Option<GroupName>, count: usize) -> Vec<GroupSummary>
         => read_durable(|machine| machine.groups_after(after.as_ref(), count));
     Gathered Votes = votes() -> Vec<AssignorVote> => read_durable(votes_of);
@@ -109,16 +107,14 @@ coordinator_calls! {
         => read_durable(|machine| machine.session_timeout(&group));
     Gathered ConfiguredGroups = configured_groups() -> Vec<GroupName> => read_durable(Coordinator::configured_groups);
 
-    // These need `Feature::GroupAssignors`. The first returns false if too many groups have settings.
+    // The first returns false if too many groups have settings.
     OncePerEpoch SetAssignor = set_assignor(group: GroupName, assignor: Option<Arc<str>>) -> bool
-        => step(|machine, now, topics| machine.set_assignor(now, topics, &group, assignor));
+        => step(|machine, now, _| machine.set_assignor(now, &group, assignor));
     Repeatable Assignor = assignor(group: GroupName) -> Option<Arc<str>>
         => read_durable(|machine| machine.assignor(&group));
 
-    // This needs `Feature::UncommittedLag`.
     Unconfirmed Uncommitted = uncommitted(group: GroupName) -> Vec<UncommittedPartition>;
 
-    // These need `Feature::Queues`.
     OncePerEpoch PutQueue = put_queue(queue: GroupName, new: NewQueue, config: QueueConfig, start: QueueStart)
         -> QueueResult<bool>;
     OncePerEpoch ConfigureQueue = configure_queue(
@@ -152,12 +148,11 @@ coordinator_calls! {
     Repeatable ShareMembers = share_members(queue: GroupName) -> Vec<ShareMember>
         => read_durable(|machine| machine.share_members(&queue));
 
-    // This is for a change that names the dead letter topic. It needs `Feature::WorkOwners`.
+    // This is for a change that names the dead letter topic.
     OncePerEpoch ConfigureOwnedQueue = configure_owned_queue(
         queue: GroupName, owner: QueueOwner, known: QueueConfig, config: QueueConfig, dry_run: bool
     ) -> QueueResult<bool> => replace_config(queue, owner.name.clone(), Some(owner), known, config, dry_run);
 
-    // This needs `Feature::QueueRedrives`.
     OncePerEpoch ReturnRecord = return_record(queue: GroupName, record: ReturnedRecord) -> QueueResult<bool>
         => step(|machine, now, _| machine.return_record(now, &queue, &record));
 }
@@ -256,7 +251,7 @@ impl GroupCoordinator {
         Ok(read.await?)
     }
 
-    /// Returns the readings of a group. The call needs feature level 8.
+    /// Returns the readings of a group.
     async fn readings(&self, group: GroupName) -> Result<Vec<Reading>, GroupError> {
         Ok(self.read_latest(|machine| machine.readings(&group, self.context().directory.time_range().latest)).await?)
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use levada_api::ForecastState;
 use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading, ReadingOrigin};
-use levada_model::{Feature, GroupName, NodeId, PartitionIndex, TopicName};
+use levada_model::{GroupName, NodeId, PartitionIndex, TopicName};
 use levada_partition::Isolation;
 use levada_threads::{boxed, join_all};
 use tokio::time::timeout;
@@ -121,9 +121,6 @@ impl Groups {
     }
 
     async fn readings(&self, group: &GroupName) -> Option<Vec<Reading>> {
-        if !self.has_forecasts() {
-            return None;
-        }
         let readings = self.coordinator(group).await.ok()??.readings(group.clone()).await.ok()?;
         self.context.learn_partitions(&readings, |reading| reading.at).await.ok()?;
         Some(readings)
@@ -156,15 +153,9 @@ impl Groups {
     async fn ask_leader(&self, leader: NodeId, call: ReadOutlooks) -> Vec<Option<Outlook>> {
         if leader == self.context.node() {
             self.serve_outlooks(call).await
-        } else if self.has_forecasts() {
-            self.context.ask(leader, &call, ANSWER_WAIT).await.unwrap_or_default()
         } else {
-            Vec::new()
+            self.context.ask(leader, &call, ANSWER_WAIT).await.unwrap_or_default()
         }
-    }
-
-    fn has_forecasts(&self) -> bool {
-        self.context.metadata.image().nodes.has(Feature::NodeReports)
     }
 
     /// Takes the outlooks of one reader. Without one, the lag counts up to the last end that this node knows.

@@ -161,7 +161,7 @@ impl Groups {
         }
     }
 
-    /// What a member that joins now stores about its principal. Nodes of earlier versions cannot read it.
+    /// What a member that joins now stores about its principal.
     pub(crate) fn principal_of_member(&self, who: &Principal) -> Option<Arc<str>> {
         self.context.access.has_principals().then(|| who.as_str().into())
     }

@@ -3,7 +3,7 @@
 
 use levada_coordinator::GroupSummary;
 use levada_engine_errors::GroupError;
-use levada_model::{Feature, GroupName, limits, ordered};
+use levada_model::{GroupName, limits, ordered};
 use levada_threads::boxed;
 
 use super::{GroupKind, Groups};
@@ -26,9 +26,6 @@ impl Groups {
         is_visible: &(dyn Fn(&GroupName) -> bool + Sync),
     ) -> Result<Vec<GroupSummary>, GroupError> {
         let page = page_of(after, limit, name_of, is_visible, |after, count| async move {
-            if !self.context.metadata.image().nodes.has(Feature::GroupPages) {
-                return Ok((self.shards.summaries().await?.concat().await?, None));
-            }
             first_of_all(self.shards.summaries_after(after, count).await?, count, name_of).await
         });
         page.await

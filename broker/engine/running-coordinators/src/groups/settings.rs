@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_coordinator::CONFIGURED_GROUPS_MAX;
 use levada_engine_errors::GroupError;
-use levada_model::{Feature, GroupName, OlderNode, Principal, limits};
+use levada_model::{GroupName, Principal, limits};
 use levada_threads::boxed;
 use thiserror::Error;
 
@@ -35,9 +35,6 @@ pub enum GroupSettingError {
     /// Too many groups have settings.
     #[error("{CONFIGURED_GROUPS_MAX} groups of this coordinator have settings; delete those that are not needed")]
     TooManyGroups,
-    /// A node does not know a feature of the request.
-    #[error(transparent)]
-    OlderNode(#[from] OlderNode),
 }
 
 impl Groups {
@@ -52,7 +49,6 @@ impl Groups {
         if let Some(timeout_ms) = timeout_ms.filter(|timeout_ms| !CONSUMER_SESSION_TIMEOUTS_MS.contains(timeout_ms)) {
             return Err(GroupSettingError::SessionTimeout(timeout_ms));
         }
-        self.context.metadata.image().nodes.require(Feature::GroupSettings)?;
         if dry_run {
             return Ok(());
         }
@@ -65,8 +61,8 @@ impl Groups {
     #[boxed]
     pub async fn session_timeout(&self, group: &GroupName) -> Result<Option<u64>, GroupError> {
         match self.coordinator(group).await? {
-            Some(coordinator) if self.stores_settings() => coordinator.session_timeout(group.clone()).await,
-            _ => Ok(None),
+            Some(coordinator) => coordinator.session_timeout(group.clone()).await,
+            None => Ok(None),
         }
     }
 
@@ -80,7 +76,6 @@ impl Groups {
         dry_run: bool,
     ) -> Result<(), GroupSettingError> {
         let assignor = assignor.map(assignors::parse).transpose()?;
-        self.context.metadata.image().nodes.require(Feature::GroupAssignors)?;
         let vote = assignor.as_ref().map(|assignor| assignor.vote().into());
         let _unchanged = assignors::hold(&self.context.modules, who, &assignor.unwrap_or_default()).await?;
         if dry_run {
@@ -94,23 +89,15 @@ impl Groups {
     /// The assignor that was set for a group, with its config.
     #[boxed]
     pub async fn assignor(&self, group: &GroupName) -> Result<Option<Arc<str>>, GroupError> {
-        let is_stored = self.context.metadata.image().nodes.has(Feature::GroupAssignors);
         match self.coordinator(group).await? {
-            Some(coordinator) if is_stored => coordinator.assignor(group.clone()).await,
-            _ => Ok(None),
+            Some(coordinator) => coordinator.assignor(group.clone()).await,
+            None => Ok(None),
         }
     }
 
     /// The groups that have a setting.
     #[boxed]
     pub async fn configured_groups(&self) -> Result<Vec<GroupName>, GroupError> {
-        if !self.stores_settings() {
-            return Ok(Vec::new());
-        }
         self.shards.configured_groups().await?.concat().await
-    }
-
-    fn stores_settings(&self) -> bool {
-        self.context.metadata.image().nodes.has(Feature::GroupSettings)
     }
 }

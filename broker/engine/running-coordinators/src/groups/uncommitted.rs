@@ -10,7 +10,7 @@ use levada_coordinator::{PartitionStart, Reading, ReadingOrigin, UncommittedPart
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
-use levada_model::{Feature, GroupName, Offset, Principal, Timestamp, ordered};
+use levada_model::{GroupName, Offset, Principal, Timestamp, ordered};
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
 use levada_threads::{boxed, join_all};
@@ -24,13 +24,9 @@ use super::offsets::LAG_READS_MAX;
 const SEARCH_WAIT: Duration = Duration::from_secs(1);
 
 impl Groups {
-    /// The readings of an existing group in the partitions in which it has no committed offset. It is empty while a
-    /// node has an older version.
+    /// The readings of an existing group in the partitions in which it has no committed offset.
     #[boxed]
     pub async fn uncommitted(&self, group: &GroupName) -> Result<Vec<Reading>, GroupError> {
-        if !self.context.metadata.image().nodes.has(Feature::UncommittedLag) {
-            return Ok(Vec::new());
-        }
         let partitions = self.existing_coordinator(group).await?.uncommitted(group.clone()).await?;
         self.context.learn_partitions(&partitions, |partition| partition.at).await?;
         Ok(self.find_starts(&partitions).await)

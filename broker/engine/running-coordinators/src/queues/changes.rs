@@ -9,8 +9,8 @@ use levada_engine_errors::{FetchError, QueueError};
 use levada_extension::TopicPartition;
 use levada_metadata::{Command, StartPosition};
 use levada_model::{
-    CollectTree, DefinitionKind, DenialCause, Denied, Feature, GroupName, Operation, Principal, ProjectMember,
-    QueueConfig, QueueEpoch, Resource, TopicName, dead_letter,
+    CollectTree, DefinitionKind, DenialCause, Denied, GroupName, Operation, Principal, ProjectMember, QueueConfig,
+    QueueEpoch, Resource, TopicName, dead_letter,
 };
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
@@ -147,8 +147,8 @@ impl Queues {
         Ok(Some(QueueStart { topic: name.clone(), offsets }))
     }
 
-    /// The broker writes the letters for the principal that names their topic. Returns that owner, if all nodes can
-    /// store it.
+    /// The broker writes the letters for the principal that names their topic. Returns that owner, if there is such
+    /// a topic.
     async fn check_dead_letter_topic(
         &self,
         who: &Principal,
@@ -168,9 +168,6 @@ impl Queues {
                 return Err(unfit_for_letters(topic, "is compacted, so it accepts no record without a key"));
             }
             Some(_) => {}
-        }
-        if !self.context.metadata.image().nodes.has(Feature::WorkOwners) {
-            return Ok(None);
         }
         let access = &self.context.access;
         let groups = if access.remembers_groups() {

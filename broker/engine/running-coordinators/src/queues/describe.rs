@@ -31,9 +31,6 @@ impl Queues {
         after: Option<&GroupName>,
         limit: usize,
     ) -> Result<Vec<QueueReport>, GroupError> {
-        if !self.are_enabled() {
-            return Ok(Vec::new());
-        }
         let page = page_of(
             after.cloned(),
             limit,

@@ -16,7 +16,7 @@ use levada_coordinator::{
 use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
-use levada_model::{Feature, GroupName, ProducerId, TransactionalId, limits};
+use levada_model::{GroupName, ProducerId, TransactionalId, limits};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
@@ -204,11 +204,7 @@ impl TransactionsCoordinator {
         durability: Durability,
         add: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<(), AddError>>,
     ) -> Result<(), TransactionError> {
-        let allows_reservations = self.context().metadata.image().nodes.has(Feature::ReservedParticipants);
         self.request(durability, |machine, now, _| {
-            if allows_reservations {
-                machine.allow_reservations();
-            }
             unless_waiting(machine, producer_of(transaction), |machine| {
                 add(machine, now).map(|result| result.map(Reply::Done).map_err(TransactionError::from))
             })

@@ -10,7 +10,7 @@ use levada_coordinator::{
 use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_model::{
-    Feature, LeaderEpoch, PartitionIndex, ProcessorName, ProducerEpoch, Tick, TopicName, TransactionalId, limits,
+    LeaderEpoch, PartitionIndex, ProcessorName, ProducerEpoch, Tick, TopicName, TransactionalId, limits,
 };
 use levada_node_context::Context;
 use levada_topic_catalog::Catalog;
@@ -62,10 +62,6 @@ impl ElectionsView for ImageElections {
             Some((at, topic.partitions.get(at.partition.0 as usize)?.unclean?))
         });
         elections.collect()
-    }
-
-    fn may_store(&self) -> bool {
-        self.context.upgrade().is_some_and(|context| context.metadata.image().nodes.has(Feature::TransactionElections))
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn of_alteration(client: &Client, topic: &Topic, change: &Alter
     }
     let mut losses = Vec::new();
     if let Some(count) = change.partitions.filter(|count| *count != topic.partition_count) {
-        let loss = of_partitions(topic, count, old.cleanup.compact);
+        let loss = of_partitions(topic, count, new.cleanup.compact);
         losses.extend(loss.map(|loss| format!("partitions: {} -> {count}: {loss}", topic.partition_count)));
     }
     for name in change.config.keys().chain(&change.reset) {

@@ -179,8 +179,12 @@ async fn compare(
         AlterTopic { partitions: partitions.filter(|count| *count != old.partition_count), ..AlterTopic::default() };
     if let Some(count) = alter.partitions {
         let line = format!("partitions change from {} to {count}", old.partition_count);
-        match losses::of_partitions(old, count, old_config.cleanup.compact) {
-            Some(loss) => change.losses.push(format!("{line}: {loss}")),
+        match losses::of_partitions(old, count, new_config.cleanup.compact) {
+            Some(loss) => {
+                // The plan runs only after its losses are confirmed.
+                alter.accept_loss = true;
+                change.losses.push(format!("{line}: {loss}"));
+            }
             None => change.notes.push(line),
         }
     }

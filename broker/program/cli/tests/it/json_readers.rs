@@ -23,18 +23,24 @@ fn the_binary_has_no_other_reader_of_trees() {
         .collect();
     assert!(symbols.iter().any(|name| name.contains("levada_model::values::json::tree::")), "the symbols are missing");
     let forbidden: Vec<_> = symbols.iter().filter(|name| is_forbidden(name)).collect();
-    assert!(forbidden.is_empty(), "use `read_tree`, `to_tree`, `Tree` or `trees` of `levada_model::json`: {forbidden:#?}");
+    assert!(
+        forbidden.is_empty(),
+        "use `read_tree`, `to_tree`, `Tree` or `trees` of `levada_model::json`: {forbidden:#?}"
+    );
 }
 
 #[cfg(debug_assertions)]
 fn is_forbidden(symbol: &str) -> bool {
     let reads = |tree: &str| {
-        symbol.strip_prefix(tree).is_some_and(|rest| rest.starts_with(" as serde_core::de::Deserialize>::deserialize::<"))
+        symbol
+            .strip_prefix(tree)
+            .is_some_and(|rest| rest.starts_with(" as serde_core::de::Deserialize>::deserialize::<"))
     };
     reads("<serde_json::value::Value")
         || reads("<serde_json::map::Map<alloc::string::String, serde_json::value::Value>")
         || symbol == "<str>::parse::<serde_json::value::Value>"
-        || symbol.starts_with("<serde_json::raw::RawValue as serde_core::ser::Serialize>::serialize::<serde_json::value::")
+        || symbol
+            .starts_with("<serde_json::raw::RawValue as serde_core::ser::Serialize>::serialize::<serde_json::value::")
 }
 
 /// Valid JSON with 121 levels, which `serde_json` would read as 12,000 levels.

@@ -77,6 +77,30 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
 }
 
 #[test]
+fn a_backup_has_the_topics_that_are_older_than_the_object_storage() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let url = format!("--store-url=file://{}/bucket", dir.path().display());
+    let (data, restored) = (dir.path().join("data"), dir.path().join("restored"));
+    let server = Server::on(&data, &[]);
+    server.levada(&["topic", "create", "orders"]).ok();
+    server.levada(&["topic", "create", "prices", "--config", "cleanup.policy=compact"]).ok();
+    server.levada(&["topic", "create", "clicks", "--config", "remote.storage.enable=false"]).ok();
+    for topic in ["orders", "prices", "clicks"] {
+        server.pipe(&["produce", topic, "--key-pointer", "/id"], "{\"id\":1}\n{\"id\":2}\n").ok();
+    }
+    drop(server);
+
+    Server::on(&data, &[&url]).levada(&["store", "backup"]).ok();
+    let report =
+        levada(&["store", "restore", &url, "--accept-loss", "--output=json", "--data-dir", path_text(&restored)]);
+    assert_eq!(report.json()["empty_topics"], json!(["clicks"]));
+    let server = Server::on(&restored, &[&url]);
+    for topic in ["orders", "prices"] {
+        assert_eq!(server.select(&format!("id FROM {topic} ORDER BY id")), ["1", "2"]);
+    }
+}
+
+#[test]
 fn one_topic_comes_back_into_the_running_broker_under_its_own_or_another_name() {
     let dir = TempDir::new().expect("a temporary directory");
     let server =

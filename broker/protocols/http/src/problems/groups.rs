@@ -20,7 +20,6 @@ impl From<GroupSettingError> for ProblemResponse {
             GroupSettingError::Group(error) => return error.into(),
             GroupSettingError::Assignor(_) => invalid_field("/assignor", detail),
             GroupSettingError::SessionTimeout(_) | GroupSettingError::TooManyGroups => invalid_field("", detail),
-            GroupSettingError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
         })
     }
 }

@@ -19,7 +19,6 @@ impl From<InletError> for ProblemResponse {
             InletError::Decoder(ModuleError::NotFound(_) | ModuleError::NoVersion { .. })
             | InletError::Command(CommandError::Refused(_)) => invalid_field("/decoder/module", detail),
             InletError::Decoder(error) => modules::problem(error),
-            InletError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
             InletError::Cluster(error) | InletError::Command(CommandError::Cluster(error)) => cluster::problem(&error),
             InletError::Command(CommandError::Fenced(error)) => fenced(&error, detail),
             InletError::Command(CommandError::Closing) => Problem::new(ErrorCode::ShuttingDown, detail),

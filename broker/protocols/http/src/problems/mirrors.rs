@@ -22,7 +22,6 @@ impl From<MirrorError> for ProblemResponse {
             MirrorError::CheckFailed(findings) => {
                 Problem::new(ErrorCode::MirrorCheckFailed, detail).with(|members| members.findings = findings)
             }
-            MirrorError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
             MirrorError::Cluster(error) | MirrorError::Command(CommandError::Cluster(error)) => {
                 cluster::problem(&error)
             }

@@ -34,7 +34,6 @@ fn with_code(error: &RegistryError) -> ConfluentProblem {
         RegistryError::Cluster(error) => return cluster::problem(error).into(),
         RegistryError::Fenced(error) => return fenced(error, detail).into(),
         RegistryError::Closing => (None, ErrorCode::ShuttingDown),
-        RegistryError::OlderNode(_) => (None, ErrorCode::UpgradePending),
         RegistryError::Incompatible { .. } => (None, ErrorCode::IncompatibleSchema),
         RegistryError::Invalid(_) => (Some(INVALID_SCHEMA), ErrorCode::InvalidSchema),
         RegistryError::NoSchema(_) => (Some(NO_SCHEMA), ErrorCode::SchemaNotFound),

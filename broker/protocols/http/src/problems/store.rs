@@ -36,7 +36,6 @@ impl From<RestoreTopicError> for ProblemResponse {
             RestoreTopicError::Topic(error) => return error.into(),
             RestoreTopicError::Space(error) => return Self(produce::problem(error, produce::no_pointer)),
             RestoreTopicError::Disk(_) => ErrorCode::StoreChangeFailed,
-            RestoreTopicError::OlderNode(_) => ErrorCode::UpgradePending,
             RestoreTopicError::Internal(_) => ErrorCode::ReservedTopicName,
             RestoreTopicError::NameTaken(_) => ErrorCode::TopicExists,
             RestoreTopicError::NoBackup { .. } | RestoreTopicError::NoTopic { .. } => ErrorCode::BackupNotFound,

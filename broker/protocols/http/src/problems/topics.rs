@@ -70,6 +70,7 @@ impl From<TopicError> for ProblemResponse {
             TopicError::NoPartition { .. } => ErrorCode::InvalidOffset,
             TopicError::Repeated(_) | TopicError::Assignment(_) => ErrorCode::InvalidField,
             TopicError::BeyondEnd { .. } => ErrorCode::InvalidOffset,
+            TopicError::KeysWouldMove(_) => ErrorCode::KeysWouldMove,
             TopicError::Keyless { .. } => ErrorCode::KeylessRecords,
             TopicError::NotCompacted(_) => ErrorCode::NotCompacted,
             TopicError::CompactionFailed { .. } => ErrorCode::CompactionFailed,
@@ -85,7 +86,9 @@ impl From<TopicError> for ProblemResponse {
         let problem = Problem::new(code, error.to_string());
         Self(match error {
             TopicError::BeyondEnd { high_watermark, .. } => problem.with(|m| m.high_watermark = Some(high_watermark.0)),
-            TopicError::PartitionCount { .. } => problem.at("/partitions", error.to_string()),
+            TopicError::PartitionCount { .. } | TopicError::KeysWouldMove(_) => {
+                problem.at("/partitions", error.to_string())
+            }
             TopicError::Keyless { .. } => problem.at("/config/cleanup.policy", error.to_string()),
             TopicError::Module { setting, .. } => problem.at(format!("/config/{setting}"), error.to_string()),
             TopicError::CompactionFailed { .. } | TopicError::Damaged { .. } => problem.effect(Effect::Partial),

@@ -21,7 +21,7 @@ use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
 use levada_api::{Problem, RunningQueryList, SampleList};
 use levada_engine::Engine;
-use levada_model::{Feature, Principal, ordered};
+use levada_model::{Principal, ordered};
 use levada_sql::limits::SQL_LISTED_QUERIES_MAX;
 
 use crate::openapi::{ApiRouter, operation};
@@ -89,8 +89,7 @@ async fn list_queries(
     params.finish()?;
     backend.engine.authorize_activity(&who).map_err(|error| denied(&error))?;
     let call = ReadQueries(who.clone());
-    let ((mut queries, mut omitted), answers) =
-        join(backend.queries.running(&who), ask_others(&backend, &call, Feature::QueryReports)).await;
+    let ((mut queries, mut omitted), answers) = join(backend.queries.running(&who), ask_others(&backend, &call)).await;
     let mut missing_nodes = Vec::new();
     for (node, answer) in answers {
         match answer {

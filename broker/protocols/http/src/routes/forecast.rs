@@ -16,8 +16,7 @@ pub(super) fn forecast_fields(forecast: &levada_engine::Forecast) -> (Option<u64
                 .to_owned()
         }
         (ForecastState::Unavailable, None) => {
-            "There is no full forecast: a node or the object store does not answer, or a node has an older version."
-                .to_owned()
+            "There is no full forecast: a node or the object store does not answer.".to_owned()
         }
     };
     if let Some(Loss { in_ms, topic, partition }) = &forecast.loss {

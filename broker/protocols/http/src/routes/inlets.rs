@@ -17,7 +17,7 @@ use axum::routing::any;
 use http::StatusCode;
 use levada_api::{Inlet, InletDeliveries, InletHealth, InletList, PutInlet};
 use levada_inlets::options_to_check;
-use levada_model::{Feature, Operation, ordered};
+use levada_model::{Operation, ordered};
 
 use self::contents::check_options;
 use crate::backend::Backend;
@@ -61,7 +61,7 @@ async fn list(
         return Ok(Json(list));
     }
     let mut of_nodes = vec![backend.inlets.health_here()];
-    for (node, answer) in ask_others(&backend, &ReadInletHealth, Feature::InletHealth).await {
+    for (node, answer) in ask_others(&backend, &ReadInletHealth).await {
         match answer {
             Some(health) => of_nodes.push(health),
             None => list.missing_nodes.push(node),
@@ -154,10 +154,7 @@ async fn deliveries(
     };
     let read_ids = ReadForgottenIds(name.clone());
     let read_deliveries = ReadDeliveries(name);
-    let (forgotten, answers) = tokio::join!(
-        ask_others(&backend, &read_ids, Feature::InletLetters),
-        ask_others(&backend, &read_deliveries, Feature::Inlets)
-    );
+    let (forgotten, answers) = tokio::join!(ask_others(&backend, &read_ids), ask_others(&backend, &read_deliveries));
     all.warnings.extend(forgotten.into_iter().flat_map(|(_, warnings)| warnings.unwrap_or_default()));
     ordered::sort(&mut all.warnings);
     all.warnings.dedup();

@@ -18,8 +18,8 @@ use levada_api::{
 use levada_backup::StoreHealth;
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{
-    ConfigError, ConfigKey, Feature, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicConfig,
-    TopicId, TopicName,
+    ConfigError, ConfigKey, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicConfig, TopicId,
+    TopicName,
 };
 use levada_processors::Freshness;
 use serde_json::Value;
@@ -118,7 +118,7 @@ async fn describe(
 ) -> Result<Response, ProblemResponse> {
     let topic = backend.engine.inspect_topic(&who, &name).await?;
     let mut rejected = state.rejections.of_topic(topic.id, backend.engine.now());
-    let others = ask_others(&backend, &ReadRejections(topic.id), Feature::RejectedWrites).await;
+    let others = ask_others(&backend, &ReadRejections(topic.id)).await;
     rejected.extend(others.into_iter().filter_map(|(_, answer)| answer).flatten());
     if !backend.engine.allows(&who, Operation::Read, Resource::Topic(&name)) {
         rejected.iter_mut().for_each(|cause| cause.detail = None);
@@ -135,7 +135,7 @@ async fn describe(
         (status = 200, description = "The changed topic", body = Topic,
             headers(("etag" = String, description = "The version of the topic, for If-Match"))),
         (status = 403, description = "`internal-topic`"),
-        (status = 409, description = "`keyless-records`: the topic cannot be compacted, because it has records without a key; `store-required`; `mirrored-topic`"),
+        (status = 409, description = "`keyless-records`: the topic cannot be compacted, because it has records without a key; `keys-would-move`; `store-required`; `mirrored-topic`"),
         (status = 412, description = "`precondition-failed`: another client has changed the topic"),
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`, `invalid-partition-count`"),
     ))]
@@ -148,8 +148,13 @@ async fn alter(
 ) -> Result<Response, ProblemResponse> {
     let if_version = matched_version(&backend.engine, &who, &name, &headers).await?.map(|(_, version)| version);
     let config = with_reset(change.config, change.reset)?;
-    let change =
-        levada_engine::AlterTopic { partitions: change.partitions, config, if_version, assignments: Vec::new() };
+    let change = levada_engine::AlterTopic {
+        partitions: change.partitions,
+        config,
+        if_version,
+        assignments: Vec::new(),
+        may_move_keys: change.accept_loss,
+    };
     let topic = backend.engine.alter_topic(&who, &name, change).await?;
     Ok(described(&backend, &who, topic, Vec::new()).await)
 }

@@ -90,8 +90,6 @@ async fn join(call: &Call<'_>, request: &join_group::Request) -> Result<join_gro
 
 fn accepted_join(joined: ClassicJoined, protocol_type: String, version: i16) -> join_group::Response {
     let ClassicJoined { member_id, generation, protocol, mut leader, mut members, skip_assignment } = joined;
-    // A coordinator of an older version has no such field, and sends no members instead.
-    let skip_assignment = skip_assignment || (leader == member_id && members.is_empty());
     // An older client skips the assignment only if it is not the leader.
     if skip_assignment && version < SKIP_ASSIGNMENT_FROM {
         (leader, members) = (new_member_id(), Vec::new());

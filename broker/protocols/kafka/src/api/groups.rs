@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use levada_engine::{GroupError, GroupState, KafkaGroup, KafkaMember, KafkaSubscription, QueueError, TopicPartition};
+use levada_engine::{GroupError, GroupState, KafkaGroup, KafkaMember, KafkaSubscription, TopicPartition};
 use levada_model::{CollectTree, Resource, TopicName};
 
 use super::brokers::{Brokers, CoordinatorKey};
@@ -135,10 +135,7 @@ async fn delete(call: &Call<'_>, group: &str) -> Result<(), Failure> {
         Err(GroupError::NotFound(_)) => {}
         deleted => return Ok(deleted?),
     }
-    match call.engine.delete_queue(call.who, &group).await {
-        Err(QueueError::OlderNode(_)) => Err(GroupError::NotFound(group).into()),
-        deleted => Ok(deleted?),
-    }
+    Ok(call.engine.delete_queue(call.who, &group).await?)
 }
 
 pub(super) fn operations(call: &Call<'_>, group: &str, is_requested: bool) -> i32 {

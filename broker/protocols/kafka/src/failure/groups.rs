@@ -20,8 +20,7 @@ impl From<GroupSettingError> for Failure {
         let code = match &error {
             GroupSettingError::Group(GroupError::NoAssignor(_) | GroupError::AssignorConfig { .. })
             | GroupSettingError::Assignor(_)
-            | GroupSettingError::SessionTimeout(_)
-            | GroupSettingError::OlderNode(_) => ErrorCode::INVALID_CONFIG,
+            | GroupSettingError::SessionTimeout(_) => ErrorCode::INVALID_CONFIG,
             GroupSettingError::Group(error) => group_code(error),
             GroupSettingError::TooManyGroups => ErrorCode::POLICY_VIOLATION,
         };

@@ -294,13 +294,6 @@ async fn the_session_timeout_of_a_group_is_set_before_the_group_exists_and_survi
 }
 
 #[tokio::test]
-async fn a_group_has_no_settings_while_a_node_could_not_read_them() {
-    let broker = Broker::start_with(|options| options.cluster.feature_level = 2).await;
-    let change = (0, "consumer.session.timeout.ms", "50000");
-    assert_eq!(alter_resource(&mut broker.client().await, (GROUP, "g"), change, false).await, 40);
-}
-
-#[tokio::test]
 async fn a_topic_without_a_number_of_partitions_gets_that_of_the_broker() {
     let broker = Broker::start_with(|options| (options.auto_create_topics, options.num_partitions) = (true, 3)).await;
     let mut client = broker.client().await;

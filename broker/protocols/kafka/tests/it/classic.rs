@@ -282,13 +282,3 @@ async fn the_topics_and_partitions_of_a_consumer_are_known_and_only_its_topics_k
         client.call(&leave(&joined.member_id, None)).await;
     }
 }
-
-#[tokio::test]
-async fn in_a_cluster_with_older_nodes_a_restarted_static_leader_skips_the_assignment_without_the_members() {
-    let broker = Broker::start_with(|options| options.cluster.feature_level = 2).await;
-    let mut client = broker.client().await;
-    let request = join_group::Request { group_instance_id: Some("pod-0".into()), ..join("") };
-    join_alone(&mut client, 9, &request).await;
-    let restarted = client.call(&request).await;
-    assert_eq!((restarted.skip_assignment, restarted.members.len()), (true, 0));
-}

@@ -265,15 +265,13 @@ async fn an_lz4_frame_with_linked_blocks_is_rejected_on_every_face() {
 }
 
 #[tokio::test]
-async fn the_window_of_the_highest_zstd_level_is_accepted_if_all_nodes_can_read_it() {
+async fn the_window_of_the_highest_zstd_level_is_accepted() {
     let bytes = packed_by_hand(Compression::Zstd, |plain| {
         [&b"\x28\xb5\x2f\xfd\0\x88"[..], &[(plain.len() as u8) << 3 | 1, 0, 0], plain].concat()
     });
-    let older = Broker::start_with(|options| options.cluster.feature_level = 2).await;
-    for (broker, code) in [(Broker::start().await, ErrorCode::NONE), (older, ErrorCode::INVALID_RECORD)] {
-        broker.create_topic("t", 1).await;
-        assert_eq!(produce(&mut broker.client().await, &produce_request(0, bytes.clone())).await.error_code, code);
-    }
+    let broker = Broker::start().await;
+    broker.create_topic("t", 1).await;
+    assert_eq!(produce(&mut broker.client().await, &produce_request(0, bytes)).await.error_code, ErrorCode::NONE);
 }
 
 #[test]

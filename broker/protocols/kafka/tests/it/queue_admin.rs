@@ -165,18 +165,3 @@ async fn the_settings_of_a_queue_are_set_before_it_exists_all_or_none() {
     client.call(&alter_configs::Request { resources, validate_only: false }).await;
     assert_eq!(describe(&mut client, GROUP, QUEUE, keys).await, defaults);
 }
-
-#[tokio::test]
-async fn the_tools_of_consumer_groups_work_while_a_node_has_a_version_without_queues() {
-    let broker = Broker::start_with(|options| options.cluster.feature_level = 13).await;
-    let mut client = broker.client().await;
-    let refused = client.call(&set(&[(DELIVERIES, "3")])).await.responses[0].error_code;
-    assert_eq!(refused, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    assert_eq!(client.call(&set(&[(SESSION_TIMEOUT, "50000")])).await.responses[0].error_code, ErrorCode::NONE);
-    let described = describe(&mut client, GROUP, QUEUE, Some(&[SESSION_TIMEOUT])).await;
-    assert_eq!(described, [format!("{SESSION_TIMEOUT}=50000/8")]);
-    assert_eq!(
-        (list(&mut client, &[]).await.len(), delete_queue(&mut client).await),
-        (0, ErrorCode::GROUP_ID_NOT_FOUND)
-    );
-}

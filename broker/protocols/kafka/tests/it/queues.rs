@@ -437,18 +437,3 @@ async fn a_waiting_fetch_that_loses_its_permission_gets_no_record() {
     let next = client.call(&waiting_fetch(topic, 1)).await;
     assert_eq!(next.responses[0].partitions[0].error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
 }
-
-#[tokio::test]
-async fn a_client_retries_while_a_node_has_a_version_without_queues() {
-    let broker = Broker::start_with(|options| options.cluster.feature_level = 13).await;
-    let topic = broker.create_topic("t", 1).await;
-    let mut client = broker.client().await;
-    assert_eq!(client.call(&heartbeat(0)).await.error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    // As during a failover, the errors are those of the partitions, and the session stays.
-    for epoch in [0, 1] {
-        let response = client.call(&with_accept(waiting_fetch(topic, epoch), 0, 0)).await;
-        let partition = &response.responses[0].partitions[0];
-        assert_eq!(partition.acknowledge_error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-        assert_eq!(partition.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    }
-}

@@ -9,9 +9,7 @@ use levada_metadata::{
     BadObject, Command, FinishedBackup, Image, ProcessorImage, ProcessorSpec, Refusal, ResetImage, RestoreMismatch,
     SourcePosition, StateLayout, TierRow, TopicImage,
 };
-use levada_model::{
-    ClusterId, Feature, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicId,
-};
+use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicId};
 use levada_replication::FIRST_NODE;
 use levada_threads::random_id;
 
@@ -176,7 +174,7 @@ fn stop_processors(
             report.paused_processors.push(name.clone());
         }
         // A pause from before the backup stays that of its user.
-        if (!processor.paused || processor.paused_by_restore) && before.nodes.has(Feature::RestorePauses) {
+        if !processor.paused || processor.paused_by_restore {
             let paused = ProcessorImage { paused_by_restore: true, ..ProcessorImage::clone(&image.processors[name]) };
             image.processors.insert(name.clone(), Arc::new(paused));
         }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use levada_engine::{CommandError, NewDirectoryError, ProduceError, TopicError};
 use levada_metadata::Refusal;
-use levada_model::{BackupId, OlderNode, TopicName};
+use levada_model::{BackupId, TopicName};
 use levada_object_store::StoreError;
 use thiserror::Error;
 
@@ -29,9 +29,6 @@ pub enum RestoreTopicError {
     /// The logs of a compacted topic cannot be written.
     #[error("the topic was not restored, because this node cannot write its logs: {0}")]
     Disk(#[from] NewDirectoryError),
-    /// A node does not know a feature of the request.
-    #[error(transparent)]
-    OlderNode(#[from] OlderNode),
     /// The topic belongs to the broker.
     #[error("{0} is the broker's own topic, which only a restore of the whole cluster brings back")]
     Internal(TopicName),

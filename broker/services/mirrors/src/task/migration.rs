@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_metadata::{Command, Image, Migration, MigrationStep, MirrorChange, ResultUpdate};
-use levada_model::{Feature, Offset, PartitionIndex, TopicName};
+use levada_model::{Offset, PartitionIndex, TopicName};
 use levada_processors::{
     CatalogEntry, Dependency, Dependents, ReaderEffects, SourceChange, dependants, stored_declaration,
 };
@@ -45,8 +45,7 @@ impl Rewrite {
         let is_in_doubt = !is_intact && migrations.is_some();
         let announced = migrations.and_then(|migrations| migrations.announced.as_ref());
         let start = announced.map_or(end, |announced| announced.start.min(end));
-        let is_needed = (is_migrated || is_in_doubt) && image.nodes.has(Feature::MirrorMigrations);
-        is_needed.then_some(Self { start, row_start: end })
+        (is_migrated || is_in_doubt).then_some(Self { start, row_start: end })
     }
 }
 
@@ -113,9 +112,7 @@ fn declaration_commands(context: &MirrorContext, image: &Image, name: &TopicName
             commands.push(Command::MarkResult { topic: name.clone(), update });
         }
     }
-    if let Some(end) = table.undeclared_erasure(image.migrations_of(name))
-        && image.nodes.has(Feature::MirrorMigrations)
-    {
+    if let Some(end) = table.undeclared_erasure(image.migrations_of(name)) {
         commands.push(context.command(MirrorChange::Migrate { table: name.clone(), step: MigrationStep::Erase(end) }));
     }
     if image.declarations.get(name).is_some_and(|declared| **declared == table.declaration) {
@@ -123,13 +120,11 @@ fn declaration_commands(context: &MirrorContext, image: &Image, name: &TopicName
     }
     let declaration = Some(Arc::new(table.declaration.clone()));
     commands.push(context.command(MirrorChange::PutTable { name: name.clone(), declaration }));
-    if image.nodes.has(Feature::MirrorMigrations) {
-        // A plan then compares each reader with what its text means now, such as `SELECT *` with a new column.
-        let readers = dependants(image, &[Dependency::Reads(name.as_str())]);
-        for query in readers.into_iter().map(|query| query.name()).filter(|query| !image.is_view(query)) {
-            let topic = image.processors[query].spec.sink.clone();
-            commands.push(Command::MarkResult { topic, update: ResultUpdate::Outdated(query.clone()) });
-        }
+    // A plan then compares each reader with what its text means now, such as `SELECT *` with a new column.
+    let readers = dependants(image, &[Dependency::Reads(name.as_str())]);
+    for query in readers.into_iter().map(|query| query.name()).filter(|query| !image.is_view(query)) {
+        let topic = image.processors[query].spec.sink.clone();
+        commands.push(Command::MarkResult { topic, update: ResultUpdate::Outdated(query.clone()) });
     }
     commands
 }

@@ -83,7 +83,7 @@ impl StoredTable {
         self.erasure_end = if is_new { Some(end) } else { last.and_then(|last| last.undeclared_erasure(migrations)) };
     }
 
-    /// The end of its erasure, until the metadata have it. They cannot while a node has an earlier release.
+    /// The end of its erasure, until the metadata have it.
     pub(super) fn undeclared_erasure(&self, migrations: Option<&Arc<Migrations>>) -> Option<Offset> {
         self.erasure_end.filter(|end| migrations.is_none_or(|migrations| migrations.erasure_end != Some(*end)))
     }

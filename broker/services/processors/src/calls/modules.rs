@@ -52,6 +52,6 @@ impl ProcessorService {
     }
 
     async fn load_version(&self, module: &ModuleRef) -> Result<ModuleVersionName, ModuleError> {
-        Ok(ModuleVersionName::Named(module.name.clone(), self.engine.load_module(module).await?.describe().digest))
+        Ok(ModuleVersionName(module.name.clone(), self.engine.load_module(module).await?.describe().digest))
     }
 }

@@ -8,9 +8,7 @@ use levada_api::RulesByTopic;
 use levada_engine::ModuleError;
 use levada_extension::LogPage;
 use levada_metadata::{Command, Image, ProcessorSpec, StartPosition, StateLayout};
-use levada_model::{
-    Denied, Feature, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName, Warning, WarningCode,
-};
+use levada_model::{Denied, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName, Warning, WarningCode};
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::{boxed, join_all};
 
@@ -74,7 +72,6 @@ impl ProcessorService {
         known: Arc<Image>,
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
-        known.nodes.require(Feature::Sql)?;
         self.check_open()?;
         self.processors.apply_statement(who, known, change).await
     }
@@ -434,7 +431,6 @@ fn hidden_details(spec: Option<&ProcessorSpec>) -> String {
 
 /// The principal of this name, or why it cannot own a processor.
 fn find_owner(image: &Image, name: &str) -> Result<Principal, String> {
-    image.nodes.require(Feature::Logins).map_err(|older| older.to_string())?;
     if name == Principal::operator().as_str() {
         return Ok(Principal::operator());
     }

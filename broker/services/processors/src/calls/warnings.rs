@@ -1,7 +1,7 @@
 //! The warnings about results: the calls that read and accept them. Not here: how they are found (`status`).
 
 use levada_metadata::ResultUpdate;
-use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName, Warning};
+use levada_model::{Operation, Principal, ProcessorName, Resource, TopicName, Warning};
 use levada_sql::RoutingTerm;
 use levada_threads::boxed;
 
@@ -52,7 +52,6 @@ impl ProcessorService {
     pub async fn accept_warnings(&self, who: &Principal, topic: &TopicName) -> Result<bool, ProcessorError> {
         self.engine.access().authorize(who, Operation::Alter, Resource::Topic(topic))?;
         let image = self.engine.image();
-        image.nodes.require(Feature::AcceptedWarnings)?;
         let accepted = self.processors.occurrences_so_far(&image, topic).await?;
         let result_updates = vec![(topic.clone(), ResultUpdate::Accept(Box::new(accepted)))];
         self.apply_statement(who, image, StatementChange { result_updates, ..StatementChange::default() }).await

@@ -9,13 +9,10 @@ use std::collections::BTreeSet;
 use levada_api::SinkRow;
 use levada_engine::EngineHandle;
 use levada_extension::ModuleDigest;
-use levada_metadata::{DocumentFeature, ProcessorSpec, ProcessorStep, Then};
-use levada_model::{
-    Feature, ModuleRef, Operation, Principal, RecordPart, Resource, SchemaId, Subject, TopicName, dead_letter,
-};
+use levada_metadata::{ProcessorSpec, ProcessorStep, Then};
+use levada_model::{ModuleRef, Operation, Principal, RecordPart, Resource, SchemaId, Subject, TopicName, dead_letter};
 use levada_threads::{CpuWork, run_for};
 
-use crate::document::features_of_rows;
 use crate::document::permissions::is_between_stages;
 use crate::error::ProcessorError;
 use crate::fields::WrongFields;
@@ -44,20 +41,9 @@ pub(crate) async fn check(
         engine.catch_up().await?;
     }
     let mut wrong = check_values(spec);
-    let mut features = [spec.features(), features_of_rows(spec)].concat();
     if wrong.is_empty() && spec.has_sql() && spec.view().is_none() {
         let spec = spec.clone();
-        match run_for(who, CpuWork::Parse, usize::MAX, move || Pipeline::check(&spec)).await {
-            Ok(needs) => features.extend(needs.newest().map(DocumentFeature::from)),
-            Err(field) => wrong.push(field),
-        }
-    }
-    for DocumentFeature { feature, field } in features {
-        match (engine.image().nodes.require(feature), field) {
-            (Ok(()), _) => {}
-            (Err(older), Some(field)) => wrong.push((field, older.to_string())),
-            (Err(older), None) => return Err(older.into()),
-        }
+        wrong.extend(run_for(who, CpuWork::Parse, usize::MAX, move || Pipeline::check(&spec)).await.err());
     }
     check_topics(engine, who, spec, new_topics, &mut wrong);
     check_rules_topics(engine, spec, new_topics, &mut wrong);
@@ -75,9 +61,6 @@ pub(crate) async fn check_steps(
     let mut wrong = check_values(spec);
     wrong.extend(rules_fields(spec).into_iter().map(|(at, _)| (at, RULES_ONLY_FOR_PROCESSORS.to_owned())));
     wrong.extend(spec.output_fields().into_iter().map(|(at, _)| (at, OUTPUTS_ONLY_WITHOUT_STATE.to_owned())));
-    if spec.steps.iter().any(ProcessorStep::has_output_settings) {
-        engine.image().nodes.require(Feature::TransformOutputs)?;
-    }
     if wrong.is_empty() {
         let spec = spec.clone();
         wrong.extend(run_for(who, CpuWork::Parse, usize::MAX, move || Pipeline::check(&spec)).await.err());

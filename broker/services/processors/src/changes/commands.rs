@@ -15,7 +15,7 @@ use std::time::Duration;
 use levada_engine::{CommandError, FenceError, GroupError};
 use levada_membership::Change;
 use levada_metadata::{Command, Image, ProcessorImage, ProcessorSpec, QuerySpec, Refusal, ResetImage};
-use levada_model::{Backoff, Feature, GroupName, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits};
+use levada_model::{Backoff, GroupName, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits};
 use levada_threads::run_to_completion;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
@@ -61,13 +61,13 @@ impl Processors {
                 // Again, because the processor may have been created or got another owner since.
                 authorize_put(&this.engine, &who, (&name, known.processors.get(&name).map(|old| &**old)), &spec)?;
                 refuse_stage(&known, &name)?;
-                check_processor_share(&known, &who, &[&name], &[], this.limit(&known))?;
-                let updates = update_commands(&known, &processor_updates(&this.engine, &known, &name, &spec).await);
+                check_processor_share(&known, &who, &[&name], &[], this.processors_max)?;
+                let updates = update_commands(&processor_updates(&this.engine, &known, &name, &spec).await);
                 let command =
                     this.put_command(&known, &who.without_login(), &name, &spec).await?.with_result_updates(updates);
                 let fits = &|image: &Image| {
                     is_unchanged(&known, image, &name)
-                        && check_processor_share(image, &who, &[&name], &[], this.limit(image)).is_ok()
+                        && check_processor_share(image, &who, &[&name], &[], this.processors_max).is_ok()
                         && this.engine.are_modules_active(&checked)
                 };
                 if let Some(change) = this.propose_if(&who, command, Some(&spec), fits).await? {
@@ -143,7 +143,7 @@ impl Processors {
                 if commands.is_empty() {
                     return Ok(outcome);
                 }
-                commands.extend(update_commands(&known, &updates));
+                commands.extend(update_commands(&updates));
                 if let Some(change) = this.propose_for_stages(&who, &known, &stages, commands).await? {
                     break (outcome, stages, change.image);
                 }
@@ -209,7 +209,6 @@ impl Processors {
         stages: &[ProcessorName],
         mut commands: Vec<Command>,
     ) -> Result<Option<Change>, ProcessorError> {
-        // Older nodes know no list of commands.
         let command = if commands.len() == 1 { commands.remove(0) } else { Command::All(commands) };
         self.propose_if(who, command, None, &|image| stages.iter().all(|stage| is_unchanged(known, image, stage))).await
     }
@@ -266,20 +265,15 @@ impl Processors {
         Ok(change)
     }
 
-    /// The most processors. The setting of this node counts only when all nodes can read it in a command.
-    pub(crate) fn limit(&self, image: &Image) -> usize {
-        if image.nodes.has(Feature::ProcessorLimit) { self.processors_max } else { limits::PROCESSORS_MAX }
-    }
-
     /// Returns the limit for a command, which omits the default.
-    pub(crate) fn limit_in_command(&self, image: &Image) -> Option<usize> {
-        Some(self.limit(image)).filter(|limit| *limit != limits::PROCESSORS_MAX)
+    pub(crate) fn limit_in_command(&self) -> Option<usize> {
+        Some(self.processors_max).filter(|limit| *limit != limits::PROCESSORS_MAX)
     }
 
     /// A refusal of the metadata as an error for `who`. `spec` is the document in the command.
     pub(crate) fn refused(&self, who: &Principal, refusal: Refusal, spec: Option<&ProcessorSpec>) -> ProcessorError {
         let Refusal::ProcessorCycle(cycle) = refusal else {
-            return refusal_error(refusal, self.limit(&self.engine.image()));
+            return refusal_error(refusal, self.processors_max);
         };
         let field = spec.map(|spec| cycle.pointer(spec)).unwrap_or_default();
         ProcessorError::Cycle { field, reason: describe_cycle(&self.engine, who, &cycle) }
@@ -354,7 +348,7 @@ pub(crate) fn delete_command(known: &Image, name: ProcessorName, keep_state: boo
         return delete;
     }
     let reset = Arc::new(ResetImage { epoch: known.reset_epoch(&name) + 1, positions: Vec::new() });
-    let updates = update_commands(known, end_update(known, &name).as_slice());
+    let updates = update_commands(end_update(known, &name).as_slice());
     Command::ResetPositions { name, reset, with: Some(Box::new(delete)) }.with_result_updates(updates)
 }
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::{KnownReader, stored_readers};
 use levada_metadata::{Flaw, Image, QuerySpec, ResultUpdate};
-use levada_model::{Feature, ProcessorName, TopicName, Warning};
+use levada_model::{ProcessorName, TopicName, Warning};
 use levada_sql::plan::Declaration;
 
 pub use self::repeats::ReaderEffects;
@@ -160,7 +160,7 @@ impl Dependents {
             // A view plans its text again, and fails without a column that it uses.
             (KnownReader::Query(view), Declared | Migrated) if self.before.is_view(view) => Impact::None,
             (KnownReader::Query(view), Redefined | Rewritten | Replaced) if self.before.is_view(view) => {
-                if self.has_marks() { Impact::Follows } else { Impact::None }
+                Impact::Follows
             }
             (KnownReader::Query(name), Declared | Migrated) => self.impact_of_columns(name),
             (KnownReader::Query(name) | KnownReader::Processor(name), Redefined | Rewritten | Replaced)
@@ -172,7 +172,7 @@ impl Dependents {
                 Impact::Damaged(Damage::Flaw(Flaw::DoubledRows))
             }
             (KnownReader::Query(name) | KnownReader::Processor(name), Redefined | Rewritten) => {
-                if self.has_marks() { self.impact_of_new_rows(name, topic) } else { self.impact_of_columns(name) }
+                self.impact_of_new_rows(name, topic)
             }
         }
     }
@@ -180,11 +180,6 @@ impl Dependents {
     fn impact_of_columns(&self, reader: &ProcessorName) -> Impact {
         let lost = self.lost_columns(reader);
         if lost.is_empty() { Impact::None } else { Impact::Damaged(Damage::LostColumns(lost)) }
-    }
-
-    /// Whether all nodes know the marks and the flaw for the rows of another definition.
-    fn has_marks(&self) -> bool {
-        self.before.nodes.has(Feature::RowStarts)
     }
 
     /// Returns the impact on a stored query or a processor that reads a table whose rows come from another definition.
@@ -216,9 +211,6 @@ impl Dependents {
         let before = &self.before;
         let [old, new] = self.declarations(topic);
         let is_view = before.writers_of(topic).any(|writer| before.is_view(writer));
-        if is_view && !self.has_marks() {
-            return SourceChange::Declared;
-        }
         let has_join = is_view && (is_looked_up(before, topic) || is_joined_by_view(before, topic));
         let is_incompatible = new.is_some_and(|new| has_new_columns(old.as_ref(), &new));
         if (is_incompatible && (is_view || self.is_rebuilt(topic))) || has_join {

@@ -142,10 +142,9 @@ pub(crate) fn end_update(image: &Image, name: &ProcessorName) -> Option<(TopicNa
     Some((last.sink.clone(), ResultUpdate::QueryEnded(sources.collect())))
 }
 
-/// The commands that store those updates which all nodes know.
-pub(crate) fn update_commands(image: &Image, updates: &[(TopicName, ResultUpdate)]) -> Vec<Command> {
-    let known = updates.iter().filter(|(_, update)| image.nodes.has(update.feature()));
-    known.cloned().map(|(topic, update)| Command::MarkResult { topic, update }).collect()
+/// The commands that store these updates.
+pub(crate) fn update_commands(updates: &[(TopicName, ResultUpdate)]) -> Vec<Command> {
+    updates.iter().cloned().map(|(topic, update)| Command::MarkResult { topic, update }).collect()
 }
 
 /// What the author of a change must know about the result of the query with this last stage, when the updates are

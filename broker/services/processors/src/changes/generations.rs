@@ -67,7 +67,7 @@ impl Processors {
             owner: owner.clone(),
             spec: spec.clone(),
             layout,
-            processors_max: self.limit_in_command(known),
+            processors_max: self.limit_in_command(),
         };
         let earlier = known.states.get(name).and_then(|state| state.spec.subtracting_module());
         match (starts, earlier) {

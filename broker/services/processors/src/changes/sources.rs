@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use levada_engine::{EngineHandle, refresh_marks};
+use levada_engine::{EngineHandle, Topic, refresh_marks};
 use levada_metadata::{Image, ProcessorSpec, SourceStart, StartPosition};
-use levada_model::{Operation, Principal, Resource, TopicName};
+use levada_model::{Offset, Operation, PartitionIndex, Principal, Resource, TopicName};
 use levada_threads::boxed;
 
 use super::plans::{Stages, stored_stages};
 use crate::document::{SourceUse, use_of};
-use crate::status::lost_rows::raised_starts;
 
 /// What the partitions of a topic have.
 #[derive(Clone, Copy, Default)]
@@ -133,4 +132,14 @@ pub(crate) async fn contents(engine: &EngineHandle, image: &Image, topics: &[Top
             raised_starts(&topic).into_iter().any(|(index, start)| start > image.first_offset(topic.id(), index));
     }
     contents
+}
+
+/// The log starts that are above 0. That of a dropped partition is its end.
+pub fn raised_starts(topic: &Topic) -> Vec<(PartitionIndex, Offset)> {
+    let state = topic.state_full();
+    let starts = (0..)
+        .map(PartitionIndex)
+        .zip(&state.image.partitions)
+        .map(|(index, row)| (index, state.partition(index).map_or(row.start_at, |partition| partition.log_start())));
+    starts.filter(|(_, start)| *start > Offset(0)).collect()
 }

@@ -48,7 +48,7 @@ impl Processors {
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
         self.authorize_statement(who, &known, &change)?;
-        change.check_share(&known, who, self.limit(&known))?;
+        change.check_share(&known, who, self.processors_max)?;
         let new_topic = change.topic.as_ref().map(|topic| topic.name.clone());
         let mut checked = Vec::new();
         for (_, spec) in &change.stages {
@@ -67,7 +67,7 @@ impl Processors {
             let fits = &|image: &Image| {
                 change.fits(&known, image)
                     && change.schemas.as_ref().is_none_or(|schemas| schemas.holds(image))
-                    && change.check_share(image, &who, this.limit(image)).is_ok()
+                    && change.check_share(image, &who, this.processors_max).is_ok()
                     && this.engine.are_modules_active(&checked)
             };
             let Some(applied) = this.propose_if(&who, command, last, fits).await? else { return Ok(false) };
@@ -104,12 +104,12 @@ impl Processors {
         known: &Image,
         change: &StatementChange,
     ) -> Result<Vec<Command>, ProcessorError> {
-        let create = change.topic.clone().map(|topic| create_command(known, topic));
+        let create = change.topic.clone().map(create_command);
         let mut commands: Vec<_> = create.into_iter().chain(change.declaration.clone()).collect();
         commands.extend(change.schemas.iter().flat_map(PreparedSchemas::commands).cloned());
         commands.extend(change.deleted.iter().map(|name| delete_command(known, name.clone(), false)));
         commands.extend(change.topic.iter().filter_map(|topic| known.update_for_new_topic(&topic.name)));
-        commands.extend(update_commands(known, &change.result_updates));
+        commands.extend(update_commands(&change.result_updates));
         let Some((query, _)) = change.stages.last() else { return Ok(commands) };
         change.check_states(known)?;
         let is_paused = known.processors.get(query).is_some_and(|old| old.paused);
@@ -221,14 +221,13 @@ impl StatementChange {
 }
 
 /// The command that creates a topic with a new id, on the nodes that the metadata choose.
-pub fn create_command(known: &Image, CreateTopic { name, partitions, config }: CreateTopic) -> Command {
-    let follows_confluent = known.new_topics_follow_confluent();
+pub fn create_command(CreateTopic { name, partitions, config }: CreateTopic) -> Command {
     Command::CreateTopic {
         name,
         id: TopicId(random_id()),
         partitions,
         config,
-        follows_confluent,
+        follows_confluent: true,
         assignments: Vec::new(),
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_engine::ModuleError;
 use levada_extension::ModuleCallError;
 use levada_metadata::{ModuleVersionImage, ProcessorSpec};
-use levada_model::{Feature, ProcessorName};
+use levada_model::ProcessorName;
 use levada_streams::{Calls, Operator, ProcessError, supports_merge};
 
 use super::commands::complete;
@@ -38,8 +38,7 @@ impl Processors {
         new_config: Option<String>,
     ) -> Result<(), ProcessorError> {
         let Ok(definition) = self.definition(name) else { return Ok(()) };
-        let keeps_version = definition.image.spec.subtracting_module().is_some()
-            && self.engine.image().nodes.has(Feature::PinnedAggregates);
+        let keeps_version = definition.image.spec.subtracting_module().is_some();
         if !keeps_version && definition.aggregator.is_some_and(|digest| digest != version.digest) {
             let purpose = match new_config {
                 Some(config) => Purpose::TakeoverWithConfig(version, config),

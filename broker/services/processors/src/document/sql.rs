@@ -2,8 +2,8 @@
 //! (`kinds`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, ProcessorTime, RowKindWord, SinkRow};
-use levada_metadata::{AfterSpec, DocumentFeature, InputSpec, ProcessorSpec, ProcessorStep as StoredStep, SqlSpec};
-use levada_model::{Feature, TopicName};
+use levada_metadata::{AfterSpec, InputSpec, ProcessorSpec, ProcessorStep as StoredStep, SqlSpec};
+use levada_model::TopicName;
 
 use crate::fields::Errors;
 use crate::kinds::join::{join_of, stream_table_of};
@@ -117,31 +117,6 @@ pub(crate) fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
 pub fn reads_stored(spec: &ProcessorSpec, topic: &TopicName) -> [bool; 2] {
     let rows = rows_of(spec, topic);
     [0, 1].map(|part| rows.iter().any(|row| row.format.reads_stored()[part]))
-}
-
-/// The features within the rows of a document, which [`ProcessorSpec::features`] has only as texts.
-pub(crate) fn features_of_rows(spec: &ProcessorSpec) -> Vec<DocumentFeature> {
-    let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
-    let mut rows: Vec<_> = row.into_iter().map(|row| ("", row)).collect();
-    if let Some(ProcessorJoin { left, right, .. }) = join_of(spec) {
-        rows.extend([("/join/left", left.row), ("/join/right", right.row)]);
-    }
-    let mut features = Vec::new();
-    if has_sink_time(spec) {
-        features.push(DocumentFeature::at(Feature::RowOptions, "/sink/row/timestamp"));
-    }
-    for (part, _) in rows.iter().filter(|(_, row)| row.decodes_payload) {
-        features.push(DocumentFeature::at(Feature::RowOptions, format!("{part}/row/decodes_payload")));
-    }
-    for (part, row) in &rows {
-        if row.warns_of_json_null || row.warns_of_lost_digits || row.warns_of_microseconds {
-            features.push(DocumentFeature::at(Feature::SqlJsonValues, format!("{part}/row")));
-        }
-    }
-    if decodes_connect_types(spec) {
-        features.push(Feature::ConnectTypes.into());
-    }
-    features
 }
 
 /// Whether a document reads a source with the logical types of Kafka Connect.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use levada_api::{ProcessorDocument, ProcessorInput, ProcessorJoin};
 use levada_extension::{Aggregator, NativeAggregator, Stateful, StatefulAggregator, TopicAliases};
 use levada_metadata::{OperatorKind, ProcessorStep};
-use levada_model::Needs;
 use levada_sql::{AggregatePlan, Columns, OverPlan};
 use levada_streams::{OperatorOptions, TIME_MS_MAX};
 
@@ -100,17 +99,6 @@ pub(crate) enum Function {
     Aggregates(AggregatePlan),
     /// A rank or `OVER`.
     Over(Arc<OverPlan>),
-}
-
-impl Function {
-    /// The features of its SQL.
-    pub(crate) fn needs(&self) -> Needs {
-        match self {
-            Self::Aggregates(plan) => plan.needs(),
-            Self::Over(plan) => plan.needs(),
-            Self::None | Self::BuiltIn { .. } | Self::Module | Self::Stateful(_) => Needs::default(),
-        }
-    }
 }
 
 /// What a document says about the calls of its stateful module.

@@ -8,7 +8,7 @@ use levada_extension::{
     Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator, Stateful,
 };
 use levada_metadata::{OperatorKind, OperatorSpec, StatefulSpec};
-use levada_model::{Feature, ModuleRef, Principal};
+use levada_model::{ModuleRef, Principal};
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
 
 use super::limited::LimitedAggregator;
@@ -25,8 +25,6 @@ use crate::steps::slices::Slices;
 pub(crate) struct AggregatorSource {
     /// The built-in aggregator. It is called only if there is no module and no plan.
     native: Arc<dyn Aggregator>,
-    /// The replacement for `native` in final rows of sliding windows, once all nodes can read its accumulators.
-    exact: Option<Arc<dyn Aggregator>>,
     module: Option<Arc<OperatorModule>>,
     /// The rules, which only a stateful module can have.
     rules: Option<Arc<ModuleRules<dyn Stateful>>>,
@@ -68,14 +66,12 @@ pub(crate) struct LoadedAggregator {
 impl AggregatorSource {
     pub(crate) fn new(operator: &OperatorSpec, function: Function) -> Self {
         let kind = &operator.kind;
-        let mut source =
-            Self { native: NativeAggregator::Count.build(), exact: None, module: None, rules: None, plan: None };
+        let mut source = Self { native: NativeAggregator::Count.build(), module: None, rules: None, plan: None };
         let mut stateful = None;
         match function {
             Function::None | Function::Module => (),
             Function::BuiltIn { aggregator, prefers_exact } => {
-                source.exact = prefers_exact.then(|| aggregator.clone().build_exact());
-                source.native = aggregator.build();
+                source.native = if prefers_exact { aggregator.build_exact() } else { aggregator.build() };
             }
             Function::Stateful(plan) => stateful = Some(plan),
             Function::Aggregates(plan) => source.plan = Some(SqlPlan::Aggregates(plan)),
@@ -109,11 +105,6 @@ impl AggregatorSource {
             sql: Arc::default(),
             over: Arc::default(),
         };
-        if let Some(exact) = &self.exact
-            && engine.image().nodes.has(Feature::ExactSums)
-        {
-            loaded.source.native = exact.clone();
-        }
         if let Some(named) = self.module.as_deref().map(OperatorModule::name) {
             let mut module = named.clone();
             let number = digest.and_then(|digest| engine.image().modules.get(&module.name)?.number_of(digest));

@@ -120,7 +120,6 @@ impl CompactedHistory {
         let Some(table) = &self.table else { return };
         let mut doubtful = outputs.iter().filter(|output| output.role == RowRole::Left && self.is_doubtful(output));
         let Some(first) = doubtful.next() else { return };
-        // Nodes below feature level 18 tell the consequence by the first word.
         let cause = format!(
             "with a time for which compaction may have removed the row of {table}: to keep the history, set \
              min.compaction.lag.ms for {table}, or store the join as a stream before compaction"

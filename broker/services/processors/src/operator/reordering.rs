@@ -12,7 +12,6 @@ use crate::steps::outcome::Output;
 /// Fresh records of different partitions have no order, also for an aggregate that reads these partitions itself.
 const FRESH_MS: i64 = 1_000;
 
-/// Nodes below feature level 18 tell the consequence by the first word.
 const CAUSE: &str = "with a time before an earlier record of the same group, in a stream that several tasks write, so an \
     aggregate that depends on order may be wrong: aggregate the source of that stream, make the stream a VIEW, or use MAX_BY \
     with ROWTIME";

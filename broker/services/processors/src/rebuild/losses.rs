@@ -8,11 +8,10 @@ use levada_metadata::{Flaw, ProcessorSpec, SourceSpec, SourceStart, StartPositio
 use levada_model::{CollectTree, Offset, PartitionIndex, Timestamp, TimestampType, TopicName};
 
 use super::effects::ResultCheck;
-use crate::changes::sources::{contents, describe_way_back, is_shortened};
+use crate::changes::sources::{contents, describe_way_back, is_shortened, raised_starts};
 use crate::document::{SourceUse, is_table, keeps_timestamps, use_of};
 use crate::migrations::migrations_for;
 use crate::range_reads::{RangeReader, fresh_topic};
-use crate::status::lost_rows::raised_starts;
 use crate::task_error::Halt;
 
 /// Why a stage does not get all records of a source that the old queries got.

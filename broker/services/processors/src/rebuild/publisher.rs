@@ -12,7 +12,7 @@ use std::sync::Arc;
 use levada_engine::{Committed, PartitionHandle, Topic};
 use levada_extension::{TopicPartition, partition_of_key};
 use levada_metadata::{PublishedRows, Rebuild, RebuildChange, RebuiltResult, RebuiltStage, RowChanges, SourcePosition};
-use levada_model::{CollectTree, Feature, GroupName, Offset, Record, Timestamp};
+use levada_model::{CollectTree, GroupName, Offset, Record, Timestamp};
 use levada_streams::FileError;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
@@ -165,7 +165,7 @@ impl<'a> Publisher<'a> {
                 self.write_rows_again(target).await?;
             }
         }
-        let changes = (result.is_table && image.nodes.has(Feature::RebuiltRows)).then(RowChanges::default);
+        let changes = result.is_table.then(RowChanges::default);
         let mut published =
             PublishedRows { old_ends: Vec::new(), has_foreign_records: false, row_starts: Vec::new(), changes };
         let has_changed = !result.is_table
@@ -181,9 +181,7 @@ impl<'a> Publisher<'a> {
             if has_changed {
                 published.old_ends.push((partition.index(), progress.old_end));
             }
-            if image.nodes.has(Feature::SourceStarts) {
-                published.row_starts.extend(progress.row_start.map(|start| (partition.index(), start)));
-            }
+            published.row_starts.extend(progress.row_start.map(|start| (partition.index(), start)));
         }
         if !result.is_table {
             for Target { partition, progress, .. } in &targets {

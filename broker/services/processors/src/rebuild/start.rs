@@ -10,9 +10,7 @@ use levada_metadata::{
     RebuiltResult, RebuiltStage, ResetImage, ResultUpdate, SourcePosition, SourceStart, StateLayout, TopicImage,
 };
 use levada_model::limits::JSON_INTEGER_MAX;
-use levada_model::{
-    CollectTree, Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName,
-};
+use levada_model::{CollectTree, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName};
 use levada_sql::plan::Declaration;
 use levada_threads::random_id;
 use tokio::time::timeout;
@@ -44,11 +42,7 @@ impl Processors {
         changes: &[StatementChange],
         earlier_updates: &[(TopicName, ResultUpdate)],
     ) -> Result<Vec<RebuildEffect>, ProcessorError> {
-        known.nodes.require(Feature::Rebuilds)?;
         let specs = specs_of(changes);
-        if specs.iter().any(|spec| spec.sql.query.is_none()) {
-            known.nodes.require(Feature::RebuiltProcessors)?;
-        }
         let rebuild = new_rebuild(who, known, changes, &Confirmations::default());
         changes.iter().try_for_each(|change| self.authorize_statement(who, known, change))?;
         let results = rebuild.results.iter();
@@ -80,16 +74,13 @@ impl Processors {
         changes: &[StatementChange],
         confirmed: &Confirmations,
     ) -> Result<Option<Vec<RebuildEffect>>, ProcessorError> {
-        if !confirmed.errors.is_empty() {
-            known.nodes.require(Feature::AcceptedErrors)?;
-        }
         let effects = self.assess_rebuild(who, known, changes, &[]).await?;
         if self.wait_for_rewrites(known, changes).await? {
             return Ok(None);
         }
         confirmed.check(&effects)?;
         let mut rebuild = new_rebuild(who, known, changes, confirmed);
-        check_room(known, who, &rebuild, self.limit(known))?;
+        check_room(known, who, &rebuild, self.processors_max)?;
         let new_topics: Vec<_> = changes.iter().filter_map(|change| change.topic.clone()).collect();
         let new_names: Vec<_> = new_topics.iter().map(|topic| topic.name.clone()).collect();
         let specs = specs_of(changes);
@@ -98,7 +89,7 @@ impl Processors {
             modules.extend(check(&self.engine, who, spec, &new_names).await?);
         }
 
-        let mut commands: Vec<_> = new_topics.into_iter().map(|topic| create_command(known, topic)).collect();
+        let mut commands: Vec<_> = new_topics.into_iter().map(create_command).collect();
         commands.extend(new_names.iter().filter_map(|name| known.update_for_new_topic(name)));
         commands.extend(changes.iter().flat_map(|change| &change.schemas).flat_map(PreparedSchemas::commands).cloned());
         let mut after = known.clone();
@@ -120,7 +111,7 @@ impl Processors {
             updates.extend(check.start_updates().await.into_iter().map(|update| (result.topic.clone(), update)));
         }
         updates.extend(look_up_updates(known, &rebuild, &specs));
-        rebuild.declarations.extend(update_commands(known, &updates));
+        rebuild.declarations.extend(update_commands(&updates));
         let rebuild = Arc::new(rebuild);
         let shadows = self.new_shadows(who, known, after, &rebuild, specs).await?;
         let change = RebuildChange::Begin { rebuild: rebuild.clone(), shadows };
@@ -130,7 +121,7 @@ impl Processors {
             changes.iter().all(|change| change.fits(known, image))
                 && Arc::ptr_eq(&known.registry, &image.registry)
                 && users_of_results(known, &rebuild) == users_of_results(image, &rebuild)
-                && check_room(image, who, &rebuild, self.limit(image)).is_ok()
+                && check_room(image, who, &rebuild, self.processors_max).is_ok()
                 && self.engine.are_modules_active(&modules)
         };
         Ok(self.propose_if(who, Command::All(commands), None, fits).await?.map(|_| effects))
@@ -185,7 +176,7 @@ impl Processors {
                 owner: owner.clone(),
                 spec: spec.clone(),
                 layout: layout.clone(),
-                processors_max: self.limit_in_command(known),
+                processors_max: self.limit_in_command(),
             };
             self.imagine(who, &mut after, &put)?;
             let version = known.processors.get(name).map_or(1, |old| old.version + 1);

@@ -17,7 +17,7 @@ pub(crate) struct LineLog {
     copied: Mutex<BTreeMap<ModuleDigest, u64>>,
 }
 
-/// A line with the topics whose records it may contain. A node of an earlier version reads and writes only the line.
+/// A line with the topics whose records it may contain.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct TracedLine {
     #[serde(flatten)]

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use levada_engine::{Committed, EngineHandle, PartitionHandle, split_reset_epoch, with_reset_epoch};
 use levada_extension::TopicPartition;
 use levada_metadata::SourcePosition;
-use levada_model::{Feature, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, TaskId};
@@ -78,15 +78,11 @@ impl Position {
         tag: Option<TopicId>,
         counts: Option<&Counts>,
     ) -> (TopicPartition, Committed) {
-        let counts = if let Some(counts) = counts
-            && commits_counts(engine)
-        {
+        let counts = counts.map(|counts| {
             let json = serde_json::to_string(&(definition.image.version, counts)).expect("plain data has a JSON form");
             // The reset epoch begins with this character.
-            Some(json.replace('#', r"\u0023"))
-        } else {
-            None
-        };
+            json.replace('#', r"\u0023")
+        });
         let mut time = self.stream_time.map(|time| time.0.to_string());
         if let Some(shared_time) = self.shared_time {
             time = Some(format!("{}/{}", time.unwrap_or_default(), shared_time.0));
@@ -107,11 +103,6 @@ impl From<SourcePosition> for Position {
     fn from(SourcePosition { next, leader_epoch, .. }: SourcePosition) -> Self {
         Self { leader_epoch, ..Self::at(next) }
     }
-}
-
-/// Whether positions may have counts. An older node would give them to clients.
-pub(crate) fn commits_counts(engine: &EngineHandle) -> bool {
-    engine.image().nodes.has(Feature::CommittedCounts)
 }
 
 /// The counts that were committed with the position in a partition, as those of the present document. Steps may have

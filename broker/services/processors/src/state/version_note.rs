@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use levada_engine::{Committed, EngineHandle, PartitionHandle, split_reset_epoch, with_reset_epoch};
 use levada_extension::TopicPartition;
-use levada_model::{Feature, PartitionIndex, Timestamp, TopicId, Warning};
+use levada_model::{PartitionIndex, Timestamp, TopicId, Warning};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::Definition;
@@ -20,10 +20,9 @@ pub(crate) struct VersionNote {
     /// The last time at which the query gave these rows.
     pub(crate) as_of: Option<Timestamp>,
     pub(crate) reads_clock: bool,
-    /// Stored from feature level 18 on.
     #[serde(rename = "coded_warnings", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<Warning>,
-    /// The stored form of the warnings below that level. It is empty in memory.
+    /// The warnings that releases before 0.4.0 have stored. It is empty in memory.
     #[serde(rename = "warnings")]
     pub(crate) warning_texts: Vec<String>,
     #[serde(default)]
@@ -62,12 +61,8 @@ impl VersionNote {
         view: &Definition,
         first: &PartitionHandle,
     ) -> (TopicPartition, Committed) {
-        let mut stored = self.clone();
-        if !engine.image().nodes.has(Feature::WarningCodes) {
-            stored.warning_texts = stored.warnings.drain(..).map(|warning| warning.to_string()).collect();
-        }
         // The reset epoch begins with this character.
-        let json = serde_json::to_string(&stored).expect("plain data has a JSON form").replace('#', r"\u0023");
+        let json = serde_json::to_string(self).expect("plain data has a JSON form").replace('#', r"\u0023");
         let committed = Committed {
             offset: first.high_watermark(),
             leader_epoch: first.leader_epoch(),

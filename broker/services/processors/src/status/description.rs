@@ -11,9 +11,7 @@ use levada_api::{AwaitedFix, ProcessorTask, TaskStandby, TaskWaiting};
 use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::{AcceptedOfProcessor, ProcessorSpec};
-use levada_model::{
-    ClusterError, Feature, GroupName, PartitionIndex, ProcessorName, TopicId, Warning, WarningCode, span_text,
-};
+use levada_model::{ClusterError, GroupName, PartitionIndex, ProcessorName, TopicId, Warning, WarningCode, span_text};
 use levada_partition::{Isolation, PartitionKey};
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
@@ -164,7 +162,7 @@ impl Processors {
         let of_election = if is_new_election { unclean_warning(&image, definition) } else { None };
         let of_wait = waiting.or(warning).map(|reason| Warning::new(WarningCode::ProcessorWaiting, reason));
         let of_restore = image.restore_warning(&definition.name).map(|text| Warning::new(WarningCode::Restored, text));
-        let outdated = image.outdated_aggregate(&definition.name, &image).map(|aggregate| aggregate.to_string());
+        let outdated = image.outdated_aggregate(&definition.name).map(|aggregate| aggregate.to_string());
         let warnings = [of_wait.or(of_election), of_restore, updates_warning(&image, spec)].into_iter().flatten();
         let warnings = warnings.chain(cycle.into_iter().chain(outdated).map(Warning::advice));
         let warnings = warnings.chain(self.record_warnings(definition, accepted, &reported));
@@ -239,7 +237,7 @@ impl Processors {
     }
 
     pub(super) async fn gather_with(&self, definition: &Definition, deferred: Deferred) -> ClusterReport {
-        let leaves_deferred = deferred == Deferred::Leave && self.engine.image().nodes.has(Feature::DeferredPositions);
+        let leaves_deferred = deferred == Deferred::Leave;
         let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log(), leaves_deferred };
         let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         answers.push((self.engine.node(), Ok(self.serve_tasks(&call).await)));

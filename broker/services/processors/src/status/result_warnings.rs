@@ -28,7 +28,6 @@ use self::rebuilds::{old_rows_warning, rebuild_progress};
 use self::report::Report;
 use self::selection::drop_unselected;
 use super::double_counts::unclean_warning;
-use super::lost_rows::missed_rows;
 use super::writers::with_earlier;
 use crate::definition::Definition;
 use crate::range_reads::{first_time, fresh_topic};
@@ -87,7 +86,7 @@ impl Processors {
         let Some(result) = written.or(topic.map(|topic| WrittenResult { name: topic, topic })) else {
             return ResultWarnings::default();
         };
-        let accepted = Acceptances::new(&self.engine, image, result.topic, &all);
+        let accepted = Acceptances::new(image, result.topic, &all);
         let answers = join_all(all.iter().map(|definition| self.ask_coordinator(definition, freshness))).await;
         let mut findings = Vec::new();
         let mut notes = Vec::new();
@@ -151,14 +150,13 @@ impl Processors {
         let spec = &definition.image.spec;
         let of_join = join_doubt(image, spec, written.topic);
         let of_history = old_rows_warning(image, spec, definition.first_positions());
-        let of_retention = missed_rows(&self.engine, definition, image.results.get(written.topic).map(Arc::as_ref));
         let of_text = self.recent_findings.earlier_faults(image, definition).await;
         let private = of_text.iter().cloned().chain(unclean_warning(image, definition));
         let private = private.map(|warning| match no_details {
             Some(reason) => warning.without_details(reason),
             None => warning,
         });
-        [of_join, of_history, of_retention].into_iter().flatten().chain(private).collect()
+        [of_join, of_history].into_iter().flatten().chain(private).collect()
     }
 
     async fn ask_coordinator(&self, definition: &Definition, freshness: Freshness) -> Answer {

@@ -159,7 +159,7 @@ impl Processors {
             if let Some(version) = engine
                 .resolve_module(module)
                 .ok()
-                .and_then(|(_, version)| engine.loaded_version(Some(&module.name), version.digest))
+                .and_then(|(_, version)| engine.loaded_version(&module.name, version.digest))
             {
                 control.log.copy_from(engine, &module.name, &version);
             }

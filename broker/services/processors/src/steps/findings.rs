@@ -215,15 +215,6 @@ impl Findings {
         }
     }
 
-    /// Leaves only what nodes below feature level 18 know.
-    pub(crate) fn forget_codes(&mut self) {
-        for finding in self.causes.values_mut() {
-            finding.code = None;
-            finding.position = None;
-            finding.closed_at = None;
-        }
-    }
-
     /// The last occurrence of any cause; none without findings.
     pub(crate) fn last_occurrence(&self) -> Option<Occurrence> {
         let earlier = (!self.earlier.is_empty()).then(|| self.last_earlier.unwrap_or_default());

@@ -107,7 +107,6 @@ impl RenamedFields {
             version.mismatches.iter().filter(|mismatch| mismatch.types.is_none()).map(|mismatch| &mismatch.path);
         let (path, other) = missing.find_map(|path| Some((path, versions.other_name(version, path)?)))?;
         Some(Rename {
-            // Nodes below feature level 18 tell the consequence by the first word.
             cause: format!(
                 "with a schema that has no field {path}, so that column is NULL: if the field was renamed, declare both \
                  names, and use COALESCE"

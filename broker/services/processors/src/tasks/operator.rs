@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_extension::{ModuleDigest, Moment};
-use levada_model::{Feature, Offset, Timestamp, limits};
+use levada_model::{Offset, Timestamp, limits};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -129,9 +129,6 @@ impl Work for OperatorTask {
         let mut state = self.state().await;
         if let Some(reason) = state.oversized_key.take() {
             return Err(Halt::failed(reason));
-        }
-        if processors.engine.image().nodes.has(Feature::LargeGroups) {
-            state.operator.allow_entries();
         }
         let has_backlog = state.operator.has_backlog();
         self.store.delete_swept(processors, state).await;

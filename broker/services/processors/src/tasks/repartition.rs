@@ -170,7 +170,7 @@ impl RepartitionTask {
             self.note_copies(&task.sources[source], &batch);
             let next = batch.input.next;
             task.read_ahead(processors, source, next);
-            let origin = QueueOrigin::new(task, processors, &batch, false);
+            let origin = QueueOrigin::new(task, &batch, false);
             let outputs = batch.outputs.clone();
             let task_count = self.layout.task_count;
             let who = task.plan.user.who().clone();
@@ -201,7 +201,7 @@ impl RepartitionTask {
         let mut queues: Vec<_> = self.batches.values().map(|batch| self.queue(task, batch)).collect();
         let names_versions = self.operator_plan.properties.has_entries;
         let origins: Vec<_> =
-            self.batches.values().map(|batch| QueueOrigin::new(task, processors, batch, names_versions)).collect();
+            self.batches.values().map(|batch| QueueOrigin::new(task, batch, names_versions)).collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
         let mut named = std::mem::take(&mut self.named);
         let mut without_batch =
@@ -333,7 +333,7 @@ impl Work for RepartitionTask {
             return Ok(iteration);
         }
         self.copy_ends = None;
-        self.note_versions(task, processors);
+        self.note_versions(task);
         self.release_time(task, processors).await?;
         let is_blocked = self.write_earliest(task, processors).await?;
         let positions = task.sources.iter().map(|source| source.position.next);

@@ -25,7 +25,7 @@ use std::time::Duration;
 use levada_engine::{Committed, ExpectedCommit, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::Occurrence;
-use levada_model::{Backoff, Feature, Offset, TopicId, limits};
+use levada_model::{Backoff, Offset, TopicId, limits};
 use levada_partition::Isolation;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::yield_now;
@@ -34,7 +34,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::registry::batch_permits::BatchPermit;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
-use crate::steps::findings::{Findings, WarningRule};
+use crate::steps::findings::WarningRule;
 use crate::steps::rules::RulesError;
 use crate::task_error::{Halt, TaskEnd};
 use crate::types::ProcessorWaiting;
@@ -193,7 +193,7 @@ impl Task {
     pub(super) async fn prepare_commit(&mut self, processors: &Processors, tag: Option<TopicId>) -> Result<(), Halt> {
         let engine = &processors.engine;
         let definition = &self.plan.definition;
-        let changed = self.sources.iter().filter(|source| source.has_changed(engine) && !source.is_copy);
+        let changed = self.sources.iter().filter(|source| source.has_changed() && !source.is_copy);
         let positions = changed
             .map(|source| {
                 source.position.to_commit(engine, definition, &source.partition, tag, Some(&source.total_counts()))
@@ -322,7 +322,7 @@ impl Task {
             },
             Err(halt) => Err(halt),
         };
-        self.note_uncommitted(processors);
+        self.note_uncommitted();
         let commits = match &iteration {
             Ok(iteration @ (Iteration::Done | Iteration::Nothing(_) | Iteration::Pause(_) | Iteration::Commit)) => {
                 // An iteration that only asks the store again does not end the wait for it.
@@ -350,11 +350,9 @@ impl Task {
     }
 
     /// Notes what an iteration has left to commit. Stream time and findings count as state.
-    fn note_uncommitted(&mut self, processors: &Processors) {
+    fn note_uncommitted(&mut self) {
         let has_moved = self.sources.iter().any(Source::has_moved);
-        let has_findings = self.sources.iter().any(|source| {
-            (source.owes_findings || !source.counts.findings.is_empty()) && source.has_changed(&processors.engine)
-        });
+        let has_findings = self.sources.iter().any(|source| source.owes_findings || !source.counts.findings.is_empty());
         if has_moved && self.reads_repartitioned() {
             // The records have waited for the commit of the repartition task, which sets the pace.
             self.pace.grant_credit();
@@ -430,15 +428,8 @@ impl Task {
             let accepted =
                 accepted.and_then(|accepted| accepted.in_partition(source.topic.id(), source.partition.index()));
             findings.stamp(definition.image.version, occurrence, accepted);
-            // Reports and change logs go to other nodes.
-            if !image.nodes.has(Feature::Findings) {
-                *findings = Findings::default();
-            }
-            if !keeps_keys || !image.nodes.has(Feature::OmittedKeys) {
+            if !keeps_keys {
                 findings.forget_keys();
-            }
-            if !image.nodes.has(Feature::WarningCodes) {
-                findings.forget_codes();
             }
             has_any = true;
         }

@@ -1,12 +1,8 @@
 //! Transforms in a processor: their named outputs, their limit of records, and their seeds.
 
-use std::assert_matches;
-use std::sync::Arc;
-
-use levada_fake_host::{HostHandle, module};
+use levada_fake_host::module;
 use levada_harness::processors::parsed;
-use levada_harness::{Cluster, create, modules, produce, record, simulate};
-use levada_model::Feature;
+use levada_harness::{create, modules, produce, record};
 use serde_json::json;
 
 use super::failing::{holding, letters};
@@ -88,33 +84,6 @@ async fn a_wrong_output_or_limit_is_rejected_at_its_field() {
         };
         assert!(wrong[0].0 == format!("/steps/0/transform/{field}") && wrong[0].1.contains(reason), "{wrong:?}");
     }
-}
-
-#[test]
-fn the_new_fields_for_modules_wait_for_the_upgrade_of_all_nodes() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level = Feature::TransformOutputs.level() - u32::from(node == 1);
-            options.modules = Some(Arc::new(HostHandle::default()));
-        });
-        let cluster = cluster.await;
-        let engine = cluster.node(2);
-        modules::put(&engine, "f", module(&["transform"], json!({}))).await;
-        for topic in ["in", "out", "side"] {
-            create(&engine, topic, 1, &[]).await;
-        }
-        let call = json!({"module": "f", "arguments": "n", "returns": "INT", "as": "m", "when": "n > 0"});
-        for document in [
-            json!({"steps": [with_output("x", "side")]}),
-            json!({"steps": [{"transform": {"module": "f", "records_max": 5}}]}),
-            json!({"aggregate": {"count": {}}, "window": {"tumbling": {"size_ms": 9}}, "shared_time": true}),
-            json!({"row": {"columns": "n INT"}, "steps": [{"call": call}]}),
-        ] {
-            let result = engine.processors.put_processor(&me(), &called(P), parsed(&document)).await;
-            assert_matches!(result, Err(ProcessorError::OlderNode(_)), "{document}: {result:?}");
-        }
-        put(&engine, parsed(&json!({"steps": [{"transform": {"module": "f"}}]}))).await;
-    });
 }
 
 #[tokio::test]

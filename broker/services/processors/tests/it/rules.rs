@@ -2,7 +2,6 @@
 
 use std::assert_matches;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,11 +13,9 @@ use levada_fake_host::{HostHandle, module, stateful_fn};
 use levada_harness::modules::{self, of};
 use levada_harness::processors::parsed;
 use levada_harness::schemas::{OrderForm, Orders};
-use levada_harness::{Cluster, create, eventually, offsets, p, pass, produce, record, request, simulate};
+use levada_harness::{create, eventually, offsets, p, pass, produce, record, request, simulate};
 use levada_model::limits::{MODULE_RULES_BYTES_MAX, MODULE_RULES_READ_BYTES_MAX};
-use levada_model::{
-    FEATURE_LEVEL, Feature, NodeId, Offset, OlderNode, Operation, Principal, ResourceKind, TransactionalId,
-};
+use levada_model::{Offset, Operation, Principal, ResourceKind, TransactionalId};
 use levada_processors::{CompareWith, ProcessorDryRun, ProcessorReset, RecordSteps};
 use serde_json::json;
 
@@ -349,21 +346,6 @@ fn a_record_sees_the_rules_that_other_nodes_have_acknowledged_also_after_a_failo
             rules.insert(key, json!(number));
             let shown: Value = serde_json::from_str(&seen(&client).await).expect("the rules");
             assert_eq!(shown.as_object(), Some(&rules));
-        }
-    });
-}
-
-#[test]
-fn a_document_with_rules_waits_for_an_older_node() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { Feature::Rules.level() - 1 } else { FEATURE_LEVEL };
-            options.modules = Some(Arc::new(HostHandle::default()));
-        });
-        let cluster = cluster.await;
-        for spec in [document(), with_step()] {
-            let refused = cluster.node(2).processors.put_processor(&me(), &called(P), spec).await;
-            assert_matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })));
         }
     });
 }

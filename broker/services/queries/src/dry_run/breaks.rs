@@ -120,7 +120,7 @@ impl Change {
 
     fn of_table(&self, catalog: &Catalog<'_>, topic: &TopicName, table: &TableConfig) -> Vec<Broken> {
         let schema = match table.follows_subject {
-            true => catalog.engine.schemas().table_columns(&catalog.image.registry, topic, &table.schema, false).schema,
+            true => catalog.engine.schemas().table_columns(&catalog.image.registry, topic, &table.schema).schema,
             false => table.schema.clone(),
         };
         self.newly_broken(&|shape| {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{TopicName, Warning, WarningCode, WarningKey};
-use levada_processors::{Freshness, ProcessorService, adds_records, lost_rows, repeat_warning};
+use levada_processors::{Freshness, ProcessorService, adds_records, repeat_warning};
 use levada_sql::RoutingTerm;
 use levada_sql::plan::QueryPlan;
 use tokio::sync::watch;
@@ -28,8 +28,6 @@ pub(super) struct SourceWarnings {
     permissions: Arc<Permissions>,
     /// The selectors, which are empty if the query does not report the warnings of writers.
     selectors: Selectors,
-    /// The topics that it reads as tables.
-    tables: Box<[TopicName]>,
     /// The topics whose stored records it adds up.
     added_streams: Arc<[TopicName]>,
     /// The first warning about each cause.
@@ -54,11 +52,9 @@ impl SourceWarnings {
         let PreparedQuery { plan, specs, terms, .. } = prepared;
         let processors = service.processors.clone();
         let causes = plan.is_push.then(|| service.warning_watches.watch(&permissions.topics));
-        let tables = plan.sources.iter().filter(|source| source.is_table);
         Self {
             added_streams: prepared.added_streams.get_or_init(|| added_streams(plan, specs)).clone(),
             selectors: if prepared.is_materialized { Box::default() } else { selectors(&permissions, specs, terms) },
-            tables: tables.filter_map(|table| TopicName::new(&table.topic).ok()).collect(),
             processors,
             mirrors: service.mirrors.clone(),
             permissions,
@@ -96,7 +92,6 @@ impl SourceWarnings {
             self.note_mirror_warnings(&warnings);
         }
         let engine = self.processors.engine();
-        found.extend(self.tables.iter().filter_map(|table| lost_rows(engine, table)));
         found.extend(self.added_streams.iter().filter_map(|stream| repeat_warning(engine, stream)));
         for warning in found {
             // A later check is repeated soon, so a failover needs no warning.

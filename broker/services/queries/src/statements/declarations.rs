@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use levada_api::SqlDone;
 use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
-use levada_model::{CollectTree, Feature, Operation, Resource, TopicName};
+use levada_model::{CollectTree, Operation, Resource, TopicName};
 use levada_processors::{Dependency, StatementChange, dependants, gives_same_rows, stored_declaration};
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind, PersistentQuery};
 use levada_sql::syntax::differs_only_by_case;
@@ -70,21 +70,14 @@ impl Attempt<'_> {
 
     /// The change that stores a stream or table with its query, its schemas and its topic. The caller checks its name.
     pub(super) async fn declaration_change(&self, plan: CreatePlan) -> Result<StatementChange, QueryCause> {
-        let CreatePlan { mut declaration, span, topic: new_topic, mut query, mut schemas, .. } = plan;
+        let CreatePlan { declaration, span, topic: new_topic, mut query, mut schemas, .. } = plan;
         let name = user_topic(&declaration.name, span)?;
         let topic = user_topic(&declaration.topic, span)?;
         if query.as_ref().is_some_and(|query| query.view.is_some()) {
             self.check_view_topic(&name, &topic, span).await?;
         }
-        // An older node would give the columns in another order than the others.
-        if !self.image.nodes.has(Feature::SelectedColumnOrder) {
-            declaration.selected = None;
-        }
         let replaces = self.image.declarations.contains_key(&name);
         let stored = self.to_stored_source(serde_json::to_string(&declaration), replaces, span)?;
-        if declaration.schemas.is_some() {
-            self.require(Feature::Schemas)?;
-        }
         let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;
         let mut change = query.map(|query| self.query_change(&name, query, span)).transpose()?.unwrap_or_default();
         change.declaration = Some(Command::Declare { name, declaration: Some(stored) });

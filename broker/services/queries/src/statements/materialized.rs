@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use levada_metadata::{ProcessorSpec, QuerySpec, ViewSpec};
-use levada_model::{Feature, Operation, Resource, TopicName};
+use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{
     Dependency, ProcessorError, StatementChange, declared_by, dependants, has_had_records, stored_declaration, to_spec,
 };
@@ -23,7 +23,6 @@ impl Attempt<'_> {
         stages: &[Stage],
         query: QuerySpec,
     ) -> Result<Arc<ProcessorSpec>, QueryCause> {
-        self.require(Feature::MaterializedViews)?;
         for stage in stages {
             let spec = to_spec(&stage.document, String::new()).map_err(ProcessorError::Document)?;
             spec.modules().try_for_each(|module| self.authorize(Operation::Read, Resource::Module(&module.name)))?;

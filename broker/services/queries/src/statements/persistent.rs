@@ -7,12 +7,14 @@ use levada_api::{
     OnError, ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, SqlChange, SqlDone, ThenWord,
 };
 use levada_metadata::{OperatorKind, ProcessorSpec, QuerySpec};
-use levada_model::{Feature, Operation, ProcessorName, Resource, TopicName, Warning, dead_letter};
+use levada_model::json::to_tree;
+use levada_model::{Operation, ProcessorName, Resource, TopicName, Warning, dead_letter};
 use levada_processors::{ProcessorError, StatementChange, decodes_connect_types, is_same_plan, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Stage, WrittenSchemas};
 use levada_sql::syntax::Name;
 use levada_sql::syntax::has_name;
 use levada_sql::{Span, SqlError};
+use serde::Serialize;
 use serde_json::json;
 
 use super::declarations::user_topic;
@@ -128,14 +130,9 @@ impl Attempt<'_> {
     pub(super) fn query_change(
         &self,
         writes: &TopicName,
-        PersistentQuery { mut stages, sources, needs, views, view, .. }: PersistentQuery,
+        PersistentQuery { mut stages, sources, views, view, .. }: PersistentQuery,
         span: Span,
     ) -> Result<StatementChange, QueryCause> {
-        // An older node could run the stages, but could not plan the stored text again. Earlier levels have accepted
-        // that.
-        if let Some(feature) = needs.newest().filter(|feature| feature.level() >= Feature::CurrentRows.level()) {
-            self.require(feature)?;
-        }
         let writes = writes.clone();
         let statement = self.text.to_owned();
         let mut query = QuerySpec { stages: Vec::new(), topics: Vec::new(), reads: Vec::new(), writes, statement };
@@ -315,7 +312,7 @@ fn stage_specs(stages: &[Stage], query: &QuerySpec) -> Result<Vec<Arc<ProcessorS
             }
             let inputs = join.left.inputs.iter().chain(&join.right.inputs).collect::<Vec<_>>();
             if !inputs.is_empty() {
-                spec.sql.fixed.push(("/sources/steps/inputs".to_owned(), json!(inputs).to_string()));
+                spec.sql.fixed.push(("/sources/steps/inputs".to_owned(), fixed_text(&inputs)));
             }
         }
         // Another sink would lack the rows that the state has already written.
@@ -351,11 +348,16 @@ fn without_guards(mut document: ProcessorDocument) -> ProcessorDocument {
 /// the join.
 fn rows_before_join(document: &ProcessorDocument, index: usize) -> Vec<(String, String)> {
     if document.join.is_some() && document.after.is_none() && index == 0 {
-        return vec![("/sources/steps".to_owned(), json!(document.steps).to_string())];
+        return vec![("/sources/steps".to_owned(), fixed_text(&document.steps))];
     }
     let columns = document.aggregate.as_ref().and_then(|aggregate| aggregate.sql.as_ref()).map(|sql| &sql.columns);
     let steps = document.join.as_ref().map(|_| &document.steps);
-    vec![(format!("/sources/steps/{index}"), json!([json!(steps), json!(columns), json!(document.after)]).to_string())]
+    vec![(format!("/sources/steps/{index}"), fixed_text(&(steps, columns, &document.after)))]
+}
+
+/// The text is stored, and compared with that of the next definition. It has the members of objects in the order of a tree.
+fn fixed_text(part: &impl Serialize) -> String {
+    to_tree(part).expect("a planned document has few levels").to_string()
 }
 
 fn add_once(names: &mut Vec<TopicName>, name: TopicName) {

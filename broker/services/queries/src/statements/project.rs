@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 
 use levada_api::{ApplySql, SqlDone, SqlPlan};
 use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultUpdate};
-use levada_model::{CollectTree, Feature, Operation, Principal, ProcessorName, Resource, TopicName, Warning, ordered};
+use levada_model::{CollectTree, Operation, Principal, ProcessorName, Resource, TopicName, Warning, ordered};
 use levada_processors::{Confirmations, Dependents, ProcessorError, ReaderEffects, SourceChange, StatementChange};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
@@ -174,7 +174,7 @@ impl<'a> Attempt<'a> {
 
     async fn update_results(&self, updates: Vec<(TopicName, ResultUpdate)>) -> Result<(), QueryCause> {
         let image = self.service.engine.image();
-        if !updates.is_empty() && image.nodes.has(Feature::ResultFlaws) {
+        if !updates.is_empty() {
             let change = StatementChange { result_updates: updates, ..StatementChange::default() };
             self.service.processors.apply_statement(self.who, image, change).await?;
         }

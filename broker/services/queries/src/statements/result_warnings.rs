@@ -4,7 +4,7 @@
 use levada_api::SqlDone;
 use levada_metadata::QuerySpec;
 use levada_model::{Resource, TopicName, Warning, WarningCode};
-use levada_processors::{Freshness, lost_rows, to_spec};
+use levada_processors::{Freshness, to_spec};
 use levada_sql::plan::{ControlAction, Declaration, PersistentQuery, Plan};
 use levada_threads::boxed;
 
@@ -18,10 +18,10 @@ impl Attempt<'_> {
         match plan {
             Plan::Create(plan) => match &plan.query {
                 Some(query) => self.source_warnings(query).await,
-                None => self.topic_warnings(&plan.declaration.topic, plan.declaration.is_table()).await,
+                None => self.topic_warnings(&plan.declaration.topic).await,
             },
             Plan::InsertQuery { query, .. } => self.source_warnings(query).await,
-            Plan::Describe(declaration) => self.topic_warnings(&declaration.topic, declaration.is_table()).await,
+            Plan::Describe(declaration) => self.topic_warnings(&declaration.topic).await,
             Plan::Control { action: ControlAction::Resume, name } => {
                 let query = self.find_query(name, None).ok().map(QuerySpec::name);
                 let warning = query.and_then(|name| Some(format!("{name}: {}", self.image.restore_warning(name)?)));
@@ -39,7 +39,7 @@ impl Attempt<'_> {
             return Ok(None);
         }
         let done = SqlDone { topic: Some(topic.to_string()), ..done("ACCEPT WARNINGS", &declaration.name) };
-        Ok(Some(Answer::Warned(done, self.topic_warnings(&declaration.topic, declaration.is_table()).await)))
+        Ok(Some(Answer::Warned(done, self.topic_warnings(&declaration.topic).await)))
     }
 
     async fn source_warnings(&self, PersistentQuery { stages, sources, .. }: &PersistentQuery) -> Vec<Warning> {
@@ -47,19 +47,16 @@ impl Attempt<'_> {
         let mut warnings: Vec<_> = specs.filter_map(|spec| self.service.processors.updates_warning(&spec)).collect();
         for (index, source) in sources.iter().enumerate() {
             if sources[..index].iter().all(|earlier| earlier.topic != source.topic) {
-                warnings.extend(self.topic_warnings(&source.topic, source.is_table).await);
+                warnings.extend(self.topic_warnings(&source.topic).await);
             }
         }
         warnings
     }
 
-    async fn topic_warnings(&self, topic: &str, is_table: bool) -> Vec<Warning> {
+    async fn topic_warnings(&self, topic: &str) -> Vec<Warning> {
         let topic = TopicName::new(topic).ok().filter(|topic| self.catalog().sees(Resource::Topic(topic)));
         let Some(topic) = topic else { return Vec::new() };
         let mut warnings = self.service.processors.topic_warnings(self.who, &topic, Freshness::Latest).await;
-        if is_table {
-            warnings.extend(lost_rows(&self.service.engine, &topic));
-        }
         let commits = self.service.mirrors.recent(&[topic]).await;
         warnings.extend(self.service.mirrors.warnings(self.who, &commits).await);
         warnings.extend(commits.column_warnings(&|_| true));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_engine::{Message, NewSchema, PreparedSchemas, RegistryError, Schema, Shape};
-use levada_model::{Compatibility, DecodedSchemas, Feature, RecordPart, SchemaId, SchemaType, Subject, TopicName};
+use levada_model::{Compatibility, DecodedSchemas, RecordPart, SchemaId, SchemaType, Subject, TopicName};
 use levada_processors::{mismatches, shape_of, type_of};
 use levada_sql::plan::{self, PersistentQuery, WrittenSchema, WrittenSchemas, copied_path};
 use levada_sql::{SqlError, Type};
@@ -117,7 +117,6 @@ impl Attempt<'_> {
                 shape = self.with_wide_decimals(shape, query);
             }
             if new.has_connect_types {
-                self.require(Feature::ConnectSinks)?;
                 shape = match shape {
                     Shape::Struct(_) => shape.map_parts(&|_, column| column.with_connect_times(new.kind)),
                     value => value.with_connect_times(new.kind),

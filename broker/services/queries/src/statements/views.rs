@@ -4,7 +4,7 @@
 //! grants nothing: each reader needs its own permissions for the sources.
 
 use levada_metadata::{Command, QuerySpec};
-use levada_model::{Feature, Operation, Resource, TopicName};
+use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{Dependency, StatementChange, StoredView, dependants, is_same_definition};
 use levada_sql::plan::{IfExists, ObjectKind, Plan, QueryPlan, ViewPlan};
 use levada_sql::{Span, SqlError};
@@ -49,9 +49,6 @@ impl Attempt<'_> {
         reads.dedup();
         let view = StoredView::text_of(reads, self.text);
         let declaration = Some(self.to_stored_source(Ok(view), replaces, span)?);
-        for feature in [Feature::Views].into_iter().chain(query.needs.newest()) {
-            self.require(feature)?;
-        }
         Ok(Command::Declare { name, declaration })
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use levada_metadata::Image;
 use levada_model::{TopicConfig, TopicName};
-use levada_processors::stored_declaration;
+use levada_processors::{raised_starts, stored_declaration};
 use levada_sql::plan::{Catalog as _, Column, CreatePlan, Declaration, IfExists, PersistentQuery, Plan, Stage};
 use levada_sql::syntax::{closest, differs_only_by_case};
 use levada_threads::boxed;
@@ -68,18 +68,25 @@ impl Attempt<'_> {
         Some(format!("the topic {topic} did not exist, and was created{}", similar.unwrap_or_default()))
     }
 
-    /// Old windows are meant to go, and so are the rows of a query with `RETENTION`.
+    /// Old windows are meant to go, and so are the rows of a query with `RETENTION`. A default retention stops once the
+    /// table exists.
     fn deleting_topic(&self, plan: &CreatePlan) -> Option<String> {
         let Declaration { name, topic, row, .. } = &plan.declaration;
         let is_meant = row.windowed || plan.topic.config.iter().any(|(setting, _)| *setting == TopicConfig::RETENTION);
         let catalog = self.catalog();
-        let deletes = catalog.topic(topic).is_some() && catalog.has_retention(topic);
-        (plan.declaration.is_table() && deletes && !is_meant).then(|| {
-            format!(
+        if !plan.declaration.is_table() || is_meant || catalog.topic(topic).is_none() || !catalog.has_retention(topic) {
+            return None;
+        }
+        let engine = &self.service.engine;
+        let stored = engine.topic(&TopicName::new(topic).ok()?)?;
+        if !TopicConfig::has_default_retention(&stored.state().image.config, engine.default_retention_ms()) {
+            return Some(format!(
                 "the topic {topic} deletes records by their age or size, so the table {name} loses each row that \
                  is not written again: set cleanup.policy=compact for the topic"
-            )
-        })
+            ));
+        }
+        (!raised_starts(&stored).is_empty())
+            .then(|| format!("the topic {topic} has already deleted old records, so the table {name} may lack rows"))
     }
 
     /// Warns of other writers' records in the sink. An earlier query's records are a flaw, which has its own warning.

@@ -10,7 +10,7 @@ use std::assert_matches;
 use levada_engine::StartPosition;
 use levada_harness::schemas::{AVRO_ORDER, OrderForm, Orders, framed, register};
 use levada_harness::{fetch, produce, simulate};
-use levada_model::{FEATURE_LEVEL, Feature, Header, Record, SchemaType, Timestamp};
+use levada_model::{FEATURE_LEVEL, Header, Record, SchemaType, Timestamp};
 use levada_queries::QueryCause;
 use serde_json::{Value, json};
 
@@ -172,32 +172,10 @@ fn an_error_after_some_rows_says_how_many_are_changed() {
 }
 
 #[test]
-fn beside_an_older_node_only_insert_and_delete_by_key_change_rows() {
+fn beside_a_node_of_the_last_release_changes_work() {
     simulate(1, async {
         let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level = if node == 1 { Feature::Updates.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        check(
-            &cluster.node(2),
-            &format!(
-                "{TABLE};
-                INSERT INTO t VALUES ('a', 0, 0), ('b', 0, 0);
-                {VOTE}; -- error: does not know UPDATE
-                DELETE FROM t WHERE n = 0; -- error: does not know UPDATE
-                DELETE FROM t WHERE id = 'b';
-                SELECT n AS v FROM t; -- rows: [0]"
-            ),
-        )
-        .await;
-    });
-}
-
-#[test]
-fn beside_a_node_of_the_last_release_changes_work_and_only_stored_texts_wait_for_the_upgrade() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level = if node == 1 { Feature::SqlJsonValues.level() - 1 } else { FEATURE_LEVEL };
+            options.cluster.feature_level = FEATURE_LEVEL - u32::from(node == 1);
         });
         let cluster = cluster.await;
         let node = cluster.node(2);
@@ -212,18 +190,5 @@ fn beside_a_node_of_the_last_release_changes_work_and_only_stored_texts_wait_for
         )
         .await;
         assert_eq!(node.rows("DELETE FROM t WHERE id = 3 RETURNING data").await, [json!({"data": [3, 7]})]);
-        for (condition, missing) in
-            [("data = PARSE_JSON('[]')", "PARSE_JSON"), ("data->-1 = 7", "literals and calls of PostgreSQL")]
-        {
-            let select = format!("SELECT id, data FROM t WHERE {condition}");
-            node.sql(&select).await;
-            for start in ["CREATE VIEW v AS", "CREATE TABLE v AS", "CREATE MATERIALIZED VIEW v AS"] {
-                let error = node.error(&format!("{start} {select}")).await.to_string();
-                assert!(error.contains("older version") && error.contains(missing), "{start} {select}: {error}");
-            }
-        }
-        let packed = r#"STRUCT("packed list" := '[1]', "of type" := CAST(NULL AS INT))"#;
-        let error = node.error(&format!("CREATE TABLE v AS SELECT * FROM t WHERE id IN ({packed})")).await.to_string();
-        assert!(error.contains("does not know packed lists"), "{error}");
     });
 }

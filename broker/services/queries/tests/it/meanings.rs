@@ -5,17 +5,11 @@ mod moves;
 mod quantifiers;
 mod results;
 
-use std::assert_matches;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-
 use levada_api::SqlRequest;
 use levada_harness::{eventually, me, simulate};
-use levada_model::{FEATURE_LEVEL, Feature};
 use serde_json::{Value, json};
 
 use crate::cases::check;
-use crate::statements::persistent::wrong_fields;
 use crate::support::{Cluster, Node, on_one_node, rows_of};
 
 async fn topic(node: &Node, name: &str, values: &[Value]) {
@@ -44,35 +38,22 @@ fn a_push_query_makes_rows_of_the_elements_of_an_array() {
 }
 
 #[test]
-fn a_persistent_query_that_an_older_node_must_run_keeps_the_stored_payload() {
+fn a_persistent_query_of_an_older_release_keeps_the_stored_payload() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::RowOptions.level() - 1));
-        let own = level.clone();
-        let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { own.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
+        let cluster = Cluster::start(3).await;
         let node = cluster.node(2);
         let decimal = "org.apache.kafka.connect.data.Decimal";
         let price = json!({"type": "bytes", "name": decimal, "parameters": {"scale": "2"}, "field": "price"});
         let schema = json!({"type": "struct", "fields": [{"type": "struct", "fields": [price], "field": "after"}]});
         let message = json!({"schema": schema, "payload": {"after": {"price": "B88="}, "op": "c"}});
-        topic(&node, "x", std::slice::from_ref(&message)).await;
-        check(
-            &node,
-            r#"SELECT payload->after->price AS v FROM x; -- rows: [19.99]
-            CREATE STREAM old AS SELECT payload->after->price AS v FROM x; SELECT v FROM old; -- rows: ["B88="]"#,
-        )
-        .await;
+        node.create_stream("x", 1).await;
         let count = "CREATE OR REPLACE TABLE n AS SELECT payload->after->price AS v, COUNT(*) AS n FROM x GROUP BY v";
-        node.sql(count).await;
-        let document = json!({"sources": [{"topic": "x"}], "row": {"decodes_payload": true}, "sink": {"topic": "old"}});
-        let errors = wrong_fields(&node, &document).await;
-        assert_matches!(&errors[..], [(at, _)] if at == "/row/decodes_payload", "{errors:?}");
-
-        level.store(FEATURE_LEVEL, Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
+        node.sql(&format!("CREATE STREAM old AS SELECT payload->after->price AS v FROM x; {count}")).await;
+        for query in ["old", "n"] {
+            node.store_without_option(query, "decodes_payload").await;
+        }
+        node.write("x", &[("", &message.to_string(), 1_000)]).await;
+        check(&node, "SELECT payload->after->price AS v FROM x; -- rows: [19.99]").await;
         cluster.node(1).sql("CREATE STREAM new AS SELECT payload->after->price AS v FROM x").await;
         cluster.node(1).sql(count).await;
         node.write("x", &[("", &message.to_string(), 2_000)]).await;

@@ -14,7 +14,6 @@ mod windows;
 
 use std::assert_matches;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use levada_fake_host::module;
 use levada_harness::processors::called;

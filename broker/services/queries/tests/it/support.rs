@@ -91,6 +91,20 @@ impl OpenNode for Node {
 }
 
 impl Node {
+    /// Removes an option from the rows of a query that has no state yet, as if an earlier release had planned it.
+    pub(crate) async fn store_without_option(&self, query: &str, option: &str) {
+        let image = self.processors.engine().image();
+        let stages = image.stages(&levada_harness::processors::called(query)).into_iter().map(|stage| {
+            let mut spec = Arc::unwrap_or_clone(image.processors[&stage].spec.clone());
+            let [with, without] = [true, false].map(|value| format!(r#""{option}":{value}"#));
+            spec.sql.row = spec.sql.row.map(|row| row.replace(&with, &without));
+            spec.document = spec.document.replace(&with, &without);
+            (stage, Arc::new(spec))
+        });
+        let change = levada_processors::StatementChange { stages: stages.collect(), ..Default::default() };
+        assert!(self.processors.apply_statement(&me(), image.clone(), change).await.expect("it is valid"));
+    }
+
     /// Returns this node with a new query service that has this much memory.
     pub(crate) fn with_sql_memory(&self, bytes: u64) -> Self {
         Self { queries: QueryService::new(self.processors.clone(), bytes), ..self.clone() }

@@ -5,12 +5,11 @@ use std::time::Duration;
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, StartPosition, TransactionOutcome};
 use levada_harness::schemas::{avro_string, framed, register};
-use levada_harness::{create, fetch, me, name, p, pass, produce, request, simulate};
-use levada_model::{Offset, Operation, Principal, ResourceKind, SchemaType, TransactionalId};
+use levada_harness::{create, fetch, me, name, pass, produce, request, simulate};
+use levada_model::{Operation, Principal, ResourceKind, SchemaType, TransactionalId};
 use serde_json::{Value, json};
 
 use crate::key_index::in_partition;
-use crate::live::Page;
 use crate::support::{Cluster, Node, on_one_node, rows_of, sql_request, warnings_of};
 
 const TABLE: &str = "CREATE TABLE t (id STRING PRIMARY KEY, n INT)";
@@ -177,37 +176,31 @@ fn the_tombstones_of_delete_and_of_a_rebuild_hide_no_row_of_another_partition() 
 }
 
 #[test]
-fn a_table_whose_topic_deletes_records_warns_those_who_lack_rows_unless_its_retention_is_chosen() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(1, |_, options| options.default_retention_ms = Some(1 << 50)).await;
-        let node = cluster.node(1);
-        create(&node, "t", 1, &[]).await;
-        node.create_stream("s", 1).await;
-        assert!(warnings(&node, TABLE).await.ends_with("set cleanup.policy=compact for the topic"));
-        node.sql("INSERT INTO t VALUES ('a', 1), ('b', 2); CREATE STREAM events (n INT) WITH (KAFKA_TOPIC='t')").await;
-        assert_eq!(warnings(&node, &format!("CREATE TABLE early AS {COUNT}; SELECT * FROM early")).await, "");
-        let mut page = Page::open(&node, &format!("LIVE {COUNT}")).await;
+fn a_table_keeps_its_rows_unless_the_retention_of_its_topic_is_chosen() {
+    for default_ms in [None, Some(60_000)] {
+        simulate(1, async {
+            let cluster = Cluster::start_with(1, move |_, options| options.default_retention_ms = default_ms).await;
+            let node = cluster.node(1);
+            let old = [("a", ROW, 1), ("b", ROW, 1)];
+            let count = async |name| rows_of(&node.sql(&format!("SELECT COUNT(*) AS n FROM {name}")).await);
+            for topic in ["t", "s"] {
+                create(&node, topic, 1, &[]).await;
+            }
+            assert_eq!(warnings(&node, TABLE).await, "");
+            for topic in ["t", "s"] {
+                node.write(topic, &old).await;
+            }
+            cluster.pass_on_all_clocks(30 * 24 * 3_600_000).await;
+            node.run_maintenance().await;
+            assert_eq!((count("t").await, count("s").await), (vec![json!({"n": 2})], vec![json!({"n": 0})]));
+            let late = "CREATE TABLE late (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='s')";
+            assert!(warnings(&node, late).await.contains("has already deleted old records"));
 
-        node.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(1))]).await.unwrap();
-        let cause = "has deleted old records by the default retention";
-        let create = format!("CREATE TABLE late AS {COUNT}");
-        let readers =
-            [COUNT, "SELECT t.n FROM s JOIN t ON s.ROWKEY = t.id", "DESCRIBE t", &create, "SELECT * FROM late"];
-        for sql in readers {
-            assert!(warnings(&node, sql).await.contains(cause), "{sql}");
-        }
-        assert!(look_up_warnings(&node, "a").await.contains(cause));
-        page.follow(3_000).await;
-        assert!(page.warnings.to_string().contains(cause), "{}", page.warnings);
-        for sql in ["SELECT * FROM early", "SELECT * FROM events"] {
-            assert_eq!(warnings(&node, sql).await, "", "{sql}");
-        }
-
-        alter(&node, None, &[("retention.ms", json!(1_i64 << 49))]).await;
-        for sql in [COUNT, "SELECT * FROM late"] {
-            assert_eq!(warnings(&node, sql).await, "", "{sql}");
-        }
-        page.follow(3_000).await;
-        assert!(!page.warnings.to_string().contains(cause), "{}", page.warnings);
-    });
+            alter(&node, None, &[("retention.ms", json!(1000))]).await;
+            node.run_maintenance().await;
+            assert_eq!(count("t").await, [json!({"n": 0})]);
+            let other = late.replace("late", "other").replace("'s'", "'t'");
+            assert!(warnings(&node, &other).await.contains("set cleanup.policy=compact for the topic"));
+        });
+    }
 }

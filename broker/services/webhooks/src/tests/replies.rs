@@ -7,7 +7,7 @@ use levada_access::{AccessChange, Quota};
 use levada_fake_host::module;
 use levada_harness::{modules, p, read_from, simulate};
 use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
-use levada_model::{Feature, Operation, Record, ResourceKind};
+use levada_model::{Operation, Record, ResourceKind};
 
 use super::calls::{ada, add_as_operator, change, grant, prepare_ada};
 use super::cluster::sender;
@@ -192,21 +192,6 @@ fn replies_need_their_own_address_another_existing_topic_and_the_headers_again()
             "/headers"
         );
         assert!(node.put(json!({"reply_topic": "out", "concurrency": 2})).await.has_headers);
-    });
-}
-
-#[test]
-fn replies_wait_for_the_upgrade_of_the_last_node() {
-    simulate(1, async {
-        let cluster = ClusterOf::<Node>::start_with(2, |node, options| {
-            options.cluster.feature_level = Feature::WebhookReplies.level() - u32::from(node == 1);
-        });
-        let cluster = cluster.await;
-        let node = cluster.node(2);
-        create(&node, "in", 1, &[]).await;
-        create(&node, "out", 1, &[]).await;
-        node.add_queue(&jobs(), &[]).await;
-        assert_eq!(wrong_field(&node, json!({"reply_topic": "out"})).await, "/reply_topic");
     });
 }
 

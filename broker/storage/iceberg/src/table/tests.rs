@@ -366,19 +366,6 @@ fn each_column_has_the_order_that_all_readers_of_parquet_know() {
 }
 
 #[test]
-fn a_table_continues_with_manifests_of_either_layout() {
-    let mut stored = Stored::new(&json!({}));
-    for layout in [Layout::WithoutColumnSizes, Layout::WithColumnSizes, Layout::WithoutColumnSizes] {
-        let data = Some(stored.write(&[record(b"a")]));
-        stored.commit(Change { data, layout, ..Change::default() });
-        let manifest = String::from_utf8_lossy(&stored.files[&stored.table.manifests[0].path]);
-        assert_eq!(manifest.contains("column_sizes"), layout == Layout::WithColumnSizes);
-        stored.table = stored.open(LOCATION).expect("whole");
-    }
-    assert_eq!(stored.column("record_offset"), [0, 1, 2]);
-}
-
-#[test]
 fn a_column_of_json_text_stays_when_its_property_gets_a_type() {
     let mut stored = Stored::new(&json!({"size": {}}));
     stored.append(&[r#"{"size":"S"}"#]);

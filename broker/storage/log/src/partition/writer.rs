@@ -160,8 +160,7 @@ impl PartitionLog {
         self.options = options;
     }
 
-    /// Sets whether a roll may leave its syncs to a [settlement](Self::continue_settling). Programs that do not know
-    /// such rolls cannot open the log afterwards.
+    /// Sets whether a roll may leave its syncs to a [settlement](Self::continue_settling).
     pub fn allow_unsynced_rolls(&mut self, is_allowed: bool) {
         self.may_roll_unsynced = is_allowed;
     }

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use levada_extension::ModuleLoadError;
+use levada_extension::{ModuleHost, ModuleLoadError};
 use wasm_encoder::{
     ComponentImportSection, ComponentSection, ComponentTypeRef, ComponentTypeSection, InstanceType, PrimitiveValType,
     TypeBounds,
@@ -108,7 +108,7 @@ fn the_types_of_componentize_py_may_be_imported_but_no_function() {
 }
 
 #[test]
-fn a_module_can_import_a_type_only_if_it_needs_the_feature() {
+fn a_module_may_import_a_type() {
     let core = Guest::new().build();
     let plain = ComponentEncoder::default().module(&core).and_then(|encoder| encoder.encode()).expect("a component");
     let next_type = Validator::new().validate_all(&plain).expect("it is valid").as_ref().component_type_count();
@@ -118,12 +118,9 @@ fn a_module_can_import_a_type_only_if_it_needs_the_feature() {
     let alias = ("symbols", ComponentTypeRef::Type(TypeBounds::Eq(next_type + 1)));
 
     let bench = Bench::new();
-    for (imported, expected) in [
-        (&[][..], Ok(false)),
-        (&[interface], Ok(true)),
-        (&[interface, alias], Ok(true)),
-        (&[alias], Err(ModuleLoadError::Import { import: "symbols".to_owned() })),
-    ] {
+    for (imported, needs_upgrade) in
+        [(&[][..], false), (&[interface], false), (&[interface, alias], false), (&[alias], true)]
+    {
         let mut imports = ComponentImportSection::new();
         for (name, ty) in imported {
             imports.import(*name, *ty);
@@ -131,15 +128,17 @@ fn a_module_can_import_a_type_only_if_it_needs_the_feature() {
         let mut component = plain.clone();
         types.append_to_component(&mut component);
         imports.append_to_component(&mut component);
-        assert_eq!(bench.compile(component).map(|version| version.needs_type_imports()), expected, "{imported:?}");
+        assert_eq!(bench.host.needs_upgrade(&component), needs_upgrade, "{imported:?}");
+        bench.compile(component).expect("it compiles");
     }
 }
 
 #[test]
-fn an_instruction_that_earlier_releases_cannot_compile_is_rejected() {
-    let wide = Guest::transform("(i64.mul_wide_u (i64.const 1) (i64.const 2)) drop drop");
-    let refusal = refusal(wide.build()).to_string();
-    assert!(refusal.contains("wide arithmetic"), "{refusal}");
+fn wide_arithmetic_compiles_but_needs_the_upgrade() {
+    let wide = Guest::transform("(i64.mul_wide_u (i64.const 1) (i64.const 2)) drop drop").build();
+    let bench = Bench::new();
+    assert!(bench.host.needs_upgrade(&wide));
+    bench.compile(wide).expect("it compiles");
 }
 
 #[test]

@@ -2,7 +2,6 @@
 //! select list with `EXPLODE`. Not here: the place of that list among the other joins (`joins`).
 
 use levada_api::JoinKindWord;
-use levada_model::Feature;
 
 use super::joins::SourceSet;
 use super::outputs::Outputs;
@@ -53,9 +52,6 @@ pub(in crate::plan) fn elements(
             let detail = "this function can use the columns of the sources before it, but no query and no outer column: \
                           compute its arguments in an inner query";
             return Err(SqlError::invalid(span, detail));
-        }
-        if !is_constant && names.find_module_call(&value).is_some() {
-            names.planner.need(Feature::FunctionPlaces);
         }
         names.type_of(&value)?;
         let name = Name::exact(&names.sources[next].columns[index].name);

@@ -14,7 +14,7 @@ mod subqueries;
 
 use std::sync::Arc;
 
-use levada_model::{Feature, Timestamp};
+use levada_model::Timestamp;
 
 pub(in crate::plan) use self::inner::Heading;
 use self::inner::Inner;
@@ -30,7 +30,7 @@ use crate::plan::expressions::{meanings, module_calls, ratios, trees};
 use crate::plan::planner::{Mode, Planner, Wish};
 use crate::plan::reads::bounds::NoColumns;
 use crate::plan::types::OpenFields;
-use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem, Source};
+use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -99,9 +99,6 @@ impl<'a> Select<'a> {
         if query.is_function && planner.mode != Mode::Bounded {
             let detail = "this function has no records to follow: give it a column of a stream, or run the query once";
             return Err(SqlError::invalid(query.span, detail));
-        }
-        if !query.distinct_on.is_empty() || query.sources().flat_map(Source::queries).any(|inner| inner.is_function) {
-            planner.need(Feature::SqlClauses);
         }
         temporal::reject_first(&query)?;
         query.sources().try_for_each(|source| select.add_source(source))?;
@@ -317,7 +314,6 @@ impl<'a> Select<'a> {
             Err(error) if parameter.is_some() => return Err(error),
             Err(_) => None,
         };
-        self.names.planner.need(Feature::SqlClauses);
         match value {
             Some(Value::Int(count @ 0..)) => Ok(count.cast_unsigned()),
             // Each run checks the page's value.

@@ -2,8 +2,6 @@
 //! its record's time unless the table has `FOR CURRENT ROWS`. So `FOR SYSTEM_TIME AS OF` changes no plan, and is only
 //! checked against it.
 
-use levada_model::Feature;
-
 use crate::error::SqlError;
 use crate::plan::catalog::{self, Catalog, Declaration};
 use crate::plan::expressions::names::Names;
@@ -22,18 +20,13 @@ pub(in crate::plan) fn reject_first(query: &Query) -> Result<(), SqlError> {
 }
 
 /// Marks the tables in the rows of a source that has `FOR CURRENT ROWS`.
-pub(in crate::plan) fn apply_current_rows(
-    source: &Source,
-    rows: &mut Relation,
-    planner: &Planner<'_>,
-) -> Result<(), SqlError> {
+pub(in crate::plan) fn apply_current_rows(source: &Source, rows: &mut Relation) -> Result<(), SqlError> {
     let Some(span) = source.current_rows else { return Ok(()) };
     if rows.shape.kind.is_stream() {
         let detail = "these rows are a stream, and only a table has current rows: write FOR CURRENT ROWS after the table that \
                       the stream joins";
         return Err(SqlError::invalid(span, detail));
     }
-    planner.need(Feature::CurrentRows);
     rows.change_scans(|scan| scan.is_current = scan.read.is_table);
     Ok(())
 }

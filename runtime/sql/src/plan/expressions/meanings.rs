@@ -33,7 +33,7 @@ use self::database::{read_json_text, read_json_texts};
 use self::operations::Check;
 pub(in crate::plan) use self::operations::{check_sources, database_type};
 pub(in crate::plan) use self::roles::PostgresType;
-pub(in crate::plan) use self::uses::{Rewrite, order_by_length};
+pub(in crate::plan) use self::uses::order_by_length;
 use super::names::Names;
 use super::trees;
 use crate::calendar::{DAY_MS, Interval};
@@ -344,7 +344,7 @@ impl Walk<'_> {
             Means::FormattedTime => {
                 if operands[0].is_length() {
                     // So the binder rejects it.
-                    self.multiply_by_unit(&mut operands[0], "1 MILLISECONDS", None);
+                    self.multiply_by_unit(&mut operands[0], "1 MILLISECONDS");
                 }
                 None
             }

@@ -9,7 +9,7 @@ use levada_api::CallStep;
 use super::names::Names;
 use super::trees;
 use crate::error::SqlError;
-use crate::functions::{Evaluates, is_of_first_release};
+use crate::functions::{Evaluates, is_reserved_function};
 use crate::plan::catalog::{self, Catalog};
 use crate::plan::clauses::outputs::{Outputs, short_text};
 use crate::plan::planner::Mode;
@@ -58,7 +58,7 @@ pub(in crate::plan) fn calls_for_each_element(values: &[&Expr], names: &Names<'_
 pub(in crate::plan) fn reject_calls(value: &Expr, clause: &str, catalog: &dyn Catalog) -> Result<(), SqlError> {
     for part in value.parts() {
         if let ExprKind::Call { name, .. } = &part.kind
-            && !is_of_first_release(&name.text)
+            && !is_reserved_function(&name.text)
             && catalog::find_function(name, catalog)?.is_some()
         {
             let detail = format!(

@@ -190,7 +190,6 @@ impl<'a> Names<'a> {
         self.planner.notes.add_column(name, value, self);
         let sql_type = self.result_type(value)?;
         let is_fraction = matches!(sql_type, Type::Decimal { .. })
-            && !self.planner.notes.continues_older
             && !trees::has_subquery(value)
             && !ratios::has_chosen_decimal(value, self);
         let meaning = meanings::of(value, self).or(is_fraction.then_some(Meaning::Fraction));

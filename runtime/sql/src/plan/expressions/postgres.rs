@@ -5,7 +5,6 @@
 //! ticket.
 
 use levada_api::echo;
-use levada_model::Feature;
 
 use super::meanings::{DatabaseMeaning, Meaning};
 use super::names::Names;
@@ -42,7 +41,6 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
                 && let [array] = &arguments[..]
                 && let Some(opposite) = operator.opposite() =>
         {
-            names.planner.need(Feature::SqlPostgres);
             // All elements pass a test if not any one passes the opposite test.
             let is_all = name.is("ALL");
             any(left, if is_all { opposite } else { *operator }, array, is_all, expr.span)
@@ -50,7 +48,6 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
         ExprKind::Call { name, arguments, clauses: None }
             if let Some(call) = other_signature(name, arguments, expr.span, names) =>
         {
-            names.planner.need(Feature::SqlPostgresForms);
             call
         }
         _ => return Ok(()),
@@ -202,7 +199,6 @@ fn read_array_texts(expr: &mut Expr, names: &Names<'_>) {
         if let ExprKind::String(text) = &child.kind
             && let Some(elements) = parse_array(text, child)
         {
-            names.planner.need(Feature::SqlPostgres);
             *child = trees::cast(child.replaced_by(ExprKind::Array(elements)), &array_type);
         }
     }

@@ -4,7 +4,6 @@
 //! keys are collected and found (`levada_queries`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, RowKindWord};
-use levada_model::Needs;
 
 use super::equalities::{before_steps, source_conditions};
 use crate::binder::bind;
@@ -16,7 +15,7 @@ use crate::plan::relations::relation::keeps_unmatched;
 use crate::plan::relations::stages::stage_row;
 use crate::plan::types::{QueryPlan, Settings, Stage, TopicRead};
 use crate::rows::{RoutingColumn, RoutingTerm, RowDecoder, RowJoin, source_rows};
-use crate::syntax::{Expr, ExprKind, PartParser};
+use crate::syntax::{Expr, ExprKind, parse_expressions};
 use crate::types::Type;
 
 /// A table of which a join needs only the records whose route a record of the driver has too.
@@ -199,7 +198,7 @@ fn of_versions(plan: &QueryPlan, stage: usize, join: &ProcessorJoin) -> Option<L
         _ => return None,
     };
     let compiled = RowJoin::new(join).ok()?;
-    let on = PartParser(&mut Needs::default()).expressions(left.on.as_deref()?).ok()?;
+    let on = parse_expressions(left.on.as_deref()?).ok()?;
     Some(LookUp {
         stage,
         topic: right.topic.clone(),

@@ -6,7 +6,6 @@
 use levada_api::{
     CallStep, EmitWord, GroupBy, JoinKindWord, ProcessorRow, ProcessorWindow, SqlAggregate, WindowBoundWord,
 };
-use levada_model::Feature;
 
 use super::shape::{Kind, Shape};
 use crate::error::{Span, SqlError};
@@ -308,7 +307,6 @@ impl Relation {
     /// The current rows of a table as plain rows, with the columns that some values use. A step on a table gives one
     /// row for each key.
     fn without_keys(self, mut values: Vec<&mut Expr>, names: &Names<'_>) -> Result<Self, SqlError> {
-        names.planner.need(Feature::SqlClauses);
         let carried = carry_columns(&mut values)?;
         // Only the `ROWVALUE` of a `*` has no type yet.
         let columns = carried

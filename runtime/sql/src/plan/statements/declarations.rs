@@ -10,7 +10,7 @@ use super::schemas::{self, Choice};
 use super::{queries, views};
 use crate::error::SqlError;
 use crate::formats::Layout;
-use crate::functions::is_of_first_release;
+use crate::functions::is_reserved_function;
 use crate::plan::catalog::{
     self, Catalog, Column, Declaration, FunctionDeclaration, FunctionScript, Selected, column_index, columns_text,
     in_key_order, row_kind,
@@ -51,7 +51,7 @@ pub(in crate::plan) fn function(create: &CreateFunction) -> Result<FunctionDecla
     let name = &create.name;
     // The permissions on the module of this name apply to the function.
     ModuleName::new(&name.text).map_err(|error| SqlError::invalid(name.span, error.to_string()))?;
-    if is_of_first_release(&name.text)
+    if is_reserved_function(&name.text)
         || ["CAST", "MAP", "STRUCT"].iter().any(|word| word.eq_ignore_ascii_case(&name.text))
     {
         return Err(SqlError::name_conflict(name.span, format!("{name} is built in: choose another name")));
@@ -198,9 +198,7 @@ fn with_query(
     }
     let wish = if create.is_table { Wish::Table } else { Wish::Stream };
     let older = catalog::older_query(&declaration.name, catalog);
-    let mut planner = Planner::new(catalog, settings, Mode::Persistent);
-    planner.notes.continues_older = older.is_some();
-    let tree = planner.tree(query, wish, None)?;
+    let tree = Planner::new(catalog, settings, Mode::Persistent).tree(query, wish, None)?;
     declaration.selected = Some(Selected::new(&tree.columns, tree.meanings.clone(), older));
     if tree.is_table != create.is_table {
         let detail = match create.is_table {
@@ -218,7 +216,7 @@ fn with_query(
     schemas::find_key_form(declaration, &columns, Choice::Own, catalog, create.name.span)?;
     complete_row(create, properties, &columns, &mut declaration.row)?;
     let schemas = schemas::written(declaration, &columns, Choice::Own, catalog, create.name.span)?;
-    let sink = (queries::sink_row(&tree, &declaration.row, settings), &schemas);
+    let sink = (queries::sink_row(&tree, &declaration.row), &schemas);
     let of_retention = retention_warning(query, declaration, catalog);
     let mut query =
         queries::persistent((tree, &declaration.name), declaration, sink, properties, settings, query.span)?;

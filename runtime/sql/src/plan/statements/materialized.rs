@@ -84,8 +84,8 @@ pub(in crate::plan) fn create(
         refresh_ms: properties.duration_ms("REFRESH")?,
     };
     let view = Some(Box::new(view));
-    let QueryPlan { stages, sources, needs, views, .. } = plan;
-    let query = PersistentQuery { stages, sources, needs, views, warnings, view };
+    let QueryPlan { stages, sources, views, .. } = plan;
+    let query = PersistentQuery { stages, sources, views, warnings, view };
     let topic = new_topic(create, properties, &declaration, Some(&query), catalog)?;
     Ok(CreatePlan { declaration, span, if_exists: create.if_exists, topic, query: Some(query), schemas })
 }

@@ -58,7 +58,6 @@ pub(in crate::plan) fn of_tree(tree: Tree, query: &Query, settings: &Settings<'_
         limit,
         allows_cursor,
         memberships: memberships.collect::<Result<_, _>>()?,
-        needs: tree.needs,
         now,
         live,
         is_sorted,
@@ -102,7 +101,7 @@ pub(in crate::plan) fn insert(
         schemas::find_key_form(&mut target, &columns, Choice::LatestOrOwn, catalog, name.span)?;
     }
     let schemas = Box::new(schemas::written(&target, &columns, Choice::LatestOrOwn, catalog, name.span)?);
-    let row = SinkRow { key, format: target.row.format, ..timed_row(&target.row, settings) };
+    let row = SinkRow { key, format: target.row.format, ..timed_row(&target.row) };
     let row = Some(row).filter(|row| *row != SinkRow::default());
     let mut query = persistent((tree, &processor), &target, (row, &schemas), properties, settings, query.span)?;
     query.warnings.extend(schemas::cut_time_warning(&query.sources, &schemas, catalog));
@@ -128,9 +127,9 @@ fn start<'a>(properties: Properties<'a>, settings: &'a Settings<'_>) -> &'a str 
 }
 
 /// How a query writes the result that it declares. None if its records are in that form already.
-pub(in crate::plan) fn sink_row(tree: &Tree, declared: &ProcessorRow, settings: &Settings<'_>) -> Option<SinkRow> {
+pub(in crate::plan) fn sink_row(tree: &Tree, declared: &ProcessorRow) -> Option<SinkRow> {
     let format = declared.format;
-    let timed = timed_row(declared, settings);
+    let timed = timed_row(declared);
     let is_plain = format.value == ValueFormatWord::Json && !format.unwrapped && format.key == tree.key_format;
     let keeps_key = !tree.has_new_key || tree.key.is_empty();
     if is_plain && keeps_key && format.key != KeyFormatWord::None {
@@ -140,10 +139,7 @@ pub(in crate::plan) fn sink_row(tree: &Tree, declared: &ProcessorRow, settings: 
 }
 
 /// A sink's row that only gives each record the time of a declaration's `TIMESTAMP`.
-fn timed_row(declared: &ProcessorRow, settings: &Settings<'_>) -> SinkRow {
-    if settings.has_older_node {
-        return SinkRow::default();
-    }
+fn timed_row(declared: &ProcessorRow) -> SinkRow {
     let timestamp = declared.timestamp.clone();
     let timestamp_format = declared.timestamp_format.clone();
     SinkRow { timestamp, timestamp_format, ..SinkRow::default() }
@@ -159,7 +155,7 @@ pub(in crate::plan) fn persistent(
     span: Span,
 ) -> Result<PersistentQuery, SqlError> {
     let mut stages = tree.stages(name, [start(properties, settings); 2])?;
-    let Tree { sources, needs, views, warnings, .. } = tree;
+    let Tree { sources, views, warnings, .. } = tree;
     if let Some(source) = sources.iter().find(|source| source.topic == target.topic) {
         let detail = format!("the query would read its own rows from the topic {}: write another topic", target.topic);
         return Err(SqlError::invalid(source.span, detail));
@@ -184,7 +180,7 @@ pub(in crate::plan) fn persistent(
         last.relations.insert_str(0, &schemas::describe(schemas));
     }
     apply(properties, settings.idle_ms, &mut stages)?;
-    check(&stages, span).and(Ok(PersistentQuery { stages, sources, needs, views, warnings, view: None }))
+    check(&stages, span).and(Ok(PersistentQuery { stages, sources, views, warnings, view: None }))
 }
 
 /// Gives each property to the stages that can use it. It is an error if there are none.

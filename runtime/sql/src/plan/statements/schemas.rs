@@ -47,7 +47,7 @@ pub(in crate::plan) fn may_have_connect_types(
     Declaration { topic, row, .. }: &Declaration,
     catalog: &dyn Catalog,
 ) -> bool {
-    if row.columns.is_none() || !catalog.has_connect_types() {
+    if row.columns.is_none() {
         return false;
     }
     row.format.value.schema_type().is_some()

@@ -3,8 +3,6 @@
 
 use std::borrow::Cow;
 
-use levada_model::{Feature, Needs};
-
 use super::queries;
 use crate::error::{Span, SqlError};
 use crate::limits::{SQL_QUERY_DEPTH_MAX, SQL_SELECTS_MAX, SQL_TEXT_BYTES_MAX};
@@ -24,12 +22,11 @@ pub(in crate::plan) struct Expansion<'a> {
     /// The views whose queries are being written out, from the outermost.
     open: Vec<String>,
     selects: usize,
-    needs: Needs,
 }
 
 impl<'a> Expansion<'a> {
     pub(in crate::plan) fn new(catalog: &'a dyn Catalog) -> Self {
-        Self { catalog, used: Vec::new(), open: Vec::new(), selects: 0, needs: Needs::default() }
+        Self { catalog, used: Vec::new(), open: Vec::new(), selects: 0 }
     }
 
     /// The statement with only stored sources and inner queries. `DESCRIBE` of a view gets a query that reads the view.
@@ -44,7 +41,6 @@ impl<'a> Expansion<'a> {
             self.query(query, 1)?;
             query.check_limits()?;
             query.views = self.used.iter().map(|(view, _)| view.clone()).collect();
-            query.needs.merge(self.needs);
         }
         Ok(Cow::Owned(expanded))
     }
@@ -72,9 +68,6 @@ impl<'a> Expansion<'a> {
         }
         query.inner_queries_mut().into_iter().try_for_each(|inner| self.query(inner, depth + 1))?;
         query.sources_mut().try_for_each(|source| self.source(source, depth + 1))?;
-        if query.sources_mut().any(|source| source.window.as_ref().is_some_and(|function| function.is_qualified)) {
-            self.needs.add(Feature::SqlQualifiedTimes);
-        }
         windows::write_out(query, self.catalog)
     }
 

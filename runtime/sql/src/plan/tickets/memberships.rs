@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use levada_model::{Feature, Needs, json};
+use levada_model::json;
 use serde_json::value::RawValue;
 
 use crate::coercion::comparison_type;
@@ -38,7 +38,6 @@ struct Memberships<'a> {
     types: Vec<Type>,
     /// The plans of the lists, each after the memberships that it has itself.
     plans: Vec<QueryPlan>,
-    needs: Needs,
 }
 
 /// The result of the inner query of one membership.
@@ -68,13 +67,11 @@ pub(in crate::plan) fn plan(
         params: settings.params.to_vec(),
         types: Vec::new(),
         plans: Vec::new(),
-        needs: Needs::default(),
     };
     let mut query = query.clone();
     found.take_from_query(&mut query);
     let mut plan = found.plan(&query)?;
     plan.warnings.extend(found.plans.iter().flat_map(|inner| &inner.warnings).cloned());
-    plan.needs.merge(found.plans.iter().map(|inner| inner.needs).chain([found.needs]).collect());
     plan.memberships.splice(0..0, found.plans);
     Ok(plan)
 }
@@ -142,7 +139,6 @@ impl Memberships<'_> {
         if let Some(as_in) = exists_as_in(subquery)
             && self.plan_inner(&as_in.query).is_some()
         {
-            self.needs.add(Feature::CurrentRows);
             **subquery = as_in;
         }
     }
@@ -158,14 +154,12 @@ impl Memberships<'_> {
     /// keeps the type of its column. The page may choose among these values, in `WHERE`.
     fn plan_inner(&mut self, query: &Query) -> Option<QueryPlan> {
         let mut has_ticket_value = false;
-        let mut has_page_value = false;
         for query in query.all_queries() {
             for expr in query.expressions() {
                 let is_condition = query.condition.as_ref().is_some_and(|condition| std::ptr::eq(condition, expr));
                 if self.has_page_value(expr) && !is_condition {
                     return None;
                 }
-                has_page_value |= self.has_page_value(expr);
                 has_ticket_value |= parameters(expr).any(|index| !self.page_params.contains(&index));
             }
         }
@@ -173,9 +167,6 @@ impl Memberships<'_> {
             return None;
         }
         let plan = self.plan(query).ok().filter(|plan| !plan.is_push)?;
-        if has_page_value {
-            self.needs.add(Feature::CurrentRows);
-        }
         can_list(&plan.columns.first()?.sql_type).then_some(plan)
     }
 

@@ -9,13 +9,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use levada_model::Needs;
-
 use super::advice::OR_LIVE;
 use crate::error::SqlError;
 use crate::functions::reads_clock;
 use crate::plan::clauses::select::{Heading, Select};
-use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning, PostgresType, Rewrite};
+use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning, PostgresType};
 use crate::plan::expressions::names::{NamedSource, Names};
 use crate::plan::expressions::trees;
 use crate::plan::planner::{Mode, Planner};
@@ -30,8 +28,6 @@ pub(in crate::plan) const OR_MATERIALIZED: &str =
 
 #[derive(Default)]
 pub(in crate::plan) struct Notes {
-    /// Whether the query replaces one from before feature level 15. Where that was right, it must get the same stages.
-    pub(in crate::plan) continues_older: bool,
     /// Whether a value so far has a [`Meaning::Database`]. Other queries need not look for one.
     pub(in crate::plan) has_database_types: Cell<bool>,
     /// The types of the casts to `uuid` and to enums. The trees have only their indexes.
@@ -52,10 +48,7 @@ pub(in crate::plan) struct Notes {
     subtractions: RefCell<BTreeSet<Arc<str>>>,
     /// The subtractions that were known when this pass began. Only these get casts, so that equal texts stay equal.
     known_subtractions: RefCell<BTreeSet<Arc<str>>>,
-    pub(in crate::plan) corrections: RefCell<Vec<Correction>>,
     pub(in crate::plan) slips: RefCell<Vec<String>>,
-    /// The features for [`QueryPlan::needs`](crate::plan::QueryPlan::needs).
-    pub(in crate::plan) needs: RefCell<Needs>,
     /// The names of the columns of inner queries that read the clock.
     clock_columns: RefCell<BTreeSet<String>>,
     /// The first comparison with the clock.
@@ -64,21 +57,13 @@ pub(in crate::plan) struct Notes {
     enclosing: RefCell<Vec<NamedSource>>,
 }
 
-/// A place where the releases before feature level 15 have computed a wrong result.
-pub(in crate::plan) struct Correction {
-    /// What they did.
-    pub(in crate::plan) fault: String,
-    /// What the planner writes there. A document that lacks it has the fault.
-    pub(in crate::plan) rewrite: Rewrite,
-}
-
 impl<'a> Planner<'a> {
     /// The first pass of the outermost query. Only an outer query shows that a subtraction in an inner one is that of
     /// two times. So if there is such a subtraction, the pass runs again.
     pub(in crate::plan) fn resolve(&'a self, query: &Arc<Query>) -> Result<Select<'a>, SqlError> {
         let select = Select::new(query.clone(), self, None)?;
         let subtractions = self.notes.subtractions.take();
-        if subtractions.is_empty() || self.notes.continues_older {
+        if subtractions.is_empty() {
             return Ok(select);
         }
         self.notes.known_subtractions.replace(subtractions);
@@ -91,11 +76,8 @@ impl<'a> Planner<'a> {
         let mut known = self.notes.stored.borrow_mut();
         let meanings = known.entry(index).or_insert_with(|| {
             let name = &self.sources.borrow()[index].name;
-            Rc::new(match self.catalog.declaration(name).map(|declaration| declaration.selected) {
-                Some(Some(selected)) => selected.meanings,
-                Some(None) => self.catalog.earlier_meanings(name),
-                None => ColumnMeanings::default(),
-            })
+            let selected = self.catalog.declaration(name).and_then(|declaration| declaration.selected);
+            Rc::new(selected.map(|selected| selected.meanings).unwrap_or_default())
         });
         meanings.clone()
     }
@@ -143,13 +125,6 @@ impl Notes {
         let mut slips = self.slips.borrow_mut();
         if slips.len() < SLIPS_MAX && !slips.contains(&warning) {
             slips.push(warning);
-        }
-    }
-
-    pub(in crate::plan) fn add_correction(&self, fault: String, rewrite: Rewrite) {
-        let mut corrections = self.corrections.borrow_mut();
-        if corrections.iter().all(|known| known.rewrite != rewrite) {
-            corrections.push(Correction { fault, rewrite });
         }
     }
 

@@ -4,7 +4,6 @@
 use std::mem;
 
 use levada_api::ProcessorRow;
-use levada_model::Needs;
 
 use super::{Item, RowChain};
 use crate::binder::{Scope, bind, bind_as};
@@ -168,10 +167,6 @@ impl RowChain {
 }
 
 impl Scope for RowChain {
-    fn note_needs(&mut self, needs: Needs) {
-        self.needs.merge(needs);
-    }
-
     fn resolve(&mut self, expr: &Expr, is_in_lambda: bool) -> Result<Option<(usize, Type)>, SqlError> {
         let mut path = mem::take(&mut self.path);
         match &expr.kind {

@@ -1,7 +1,6 @@
 //! The grammar of statements. Not here: `SELECT` (`queries`), and those that change rows (`changes`).
 
 use levada_api::EmitWord;
-use levada_model::{Feature, Needs};
 
 use super::{
     ControlAction, Create, CreateView, IfExists, ObjectKind, Property, RebuildStatement, ShowKind, Statement,
@@ -52,14 +51,7 @@ impl<'a> Parser<'a> {
                 return Ok(statements);
             }
             self.begin_statement();
-            self.needs = Needs::default();
-            let mut statement = self.statement()?;
-            // Views and tickets keep the text. The other spellings are older than both.
-            if self.needs.newest().is_some_and(|newest| newest.level() >= Feature::SqlPostgres.level())
-                && let Some(query) = statement.query_mut()
-            {
-                query.needs.merge(self.needs);
-            }
+            let statement = self.statement()?;
             let span =
                 self.tokens_of_statement().last().map_or(statement.span, |last| statement.span.to(last.with_hash()));
             statements.push(Statement { span, warnings: self.end_statement(), ..statement });

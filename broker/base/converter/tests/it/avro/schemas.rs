@@ -116,9 +116,6 @@ fn a_type_may_be_used_before_its_definition_and_be_defined_again_in_the_same_way
         .map(|inner| format!(r#"{{"type":"record","name":"P","fields":[{{"name":"k","type":{inner}}}]}}"#));
     let twice = schema(&record(&format!(r#"{{"name":"a","type":{whole}}},{{"name":"b","type":{short}}}"#)));
     assert_eq!(decode(&twice, &[0, 2]).as_deref(), Ok(r#"{"a":{"k":"A"},"b":{"k":"B"}}"#));
-    assert!(
-        early.newer_syntax().is_some() && twice.newer_syntax().is_some() && schema(&whole).newer_syntax().is_none()
-    );
 }
 
 #[test]

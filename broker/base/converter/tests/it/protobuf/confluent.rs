@@ -73,9 +73,9 @@ fn what_only_confluent_accepts_converts_its_records() {
         let schema = schema.expect(text);
         assert_eq!(decode(&schema, payload).expect(text), json);
         assert_eq!(encode(&schema, json).expect(text), payload, "{text}");
-        assert!(schema.newer_syntax().is_some(), "{text}");
+        assert!(!schema.has_exact_descriptor(), "{text}");
     }
-    assert_eq!([SHOP, LEGACY].map(|text| parse(text).newer_syntax()), [None; 2]);
+    assert!([SHOP, LEGACY].iter().all(|text| parse(text).has_exact_descriptor()));
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn each_numbering_has_a_text_in_which_java_and_the_broker_count_alike() {
         let schema = parse(&spelled);
         assert_eq!(["p.Outer.A", "p.Outer.B"].map(|name| index_of(&schema, name)), expected, "{spelled}");
         assert_eq!(["A", "B"].map(|name| blocks_before(&spelled, name)), expected, "{spelled}");
-        assert_eq!((numbering.spell(&spelled), schema.newer_syntax()), (spelled.clone(), None));
+        assert_eq!((numbering.spell(&spelled), schema.has_exact_descriptor()), (spelled.clone(), true));
         assert!(SoughtSchema::new(&schema).difference(&parse(text)).is_some(), "{spelled}");
     }
     assert!(written.contains("// The tags.") && written.contains("map<int32, bool> last"), "{written}");
@@ -229,7 +229,7 @@ fn a_text_that_only_the_registry_accepts_has_a_warning_and_no_records_and_can_be
         let warnings = schema.warnings();
         assert_matches!(&warnings[..], [only] if only.contains(cause), "{body}: {warnings:?}");
         assert!(decode(&schema, b"").is_err_and(|error| error.detail() == warnings[0]), "{body}");
-        assert!(encode(&schema, "{}").is_err() && schema.serialized().is_none() && schema.newer_syntax().is_some());
+        assert!(encode(&schema, "{}").is_err() && schema.serialized().is_none() && !schema.has_exact_descriptor());
     }
     let [wrong, other, right] = ["b = 1", "b = 0", "b = 2"]
         .map(|field| format!("syntax = 'proto3'; message M {{ int32 a = 1; int32 {field}; }}"));

@@ -246,7 +246,7 @@ fn mangled_texts_and_descriptors_fail_or_survive_a_round_trip() {
                 let again = parse_with(&schema.serialized().unwrap_or_else(|| text.clone()), &[]);
                 // Options without a definition have no place in a descriptor.
                 let is_same =
-                    again.map(|again| again.normal_form() == schema.normal_form() || schema.newer_syntax().is_some());
+                    again.map(|again| again.normal_form() == schema.normal_form() || !schema.has_exact_descriptor());
                 assert_eq!(is_same, Ok(true), "seed {seed}: {text}");
                 accepted += 1;
             }

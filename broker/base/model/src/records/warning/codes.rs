@@ -67,7 +67,7 @@ macro_rules! codes {
 }
 
 codes! {
-    // The first five codes also sum up the records of earlier definitions, in a format that older nodes read.
+    // The first five codes also sum up the records of earlier definitions.
     Late = "late", Missing, PastEvent, "Records arrived after their window had closed.";
     Skipped = "skipped", Missing, RecordError, "Records were skipped because they lack something that the query needs, such as a timestamp or a key.";
     Failed = "failed", Missing, RecordError, "Records failed, and were skipped as `ON_ERROR` specifies.";
@@ -93,8 +93,6 @@ codes! {
         "An order-dependent aggregate received records out of order from a stream that several tasks write.";
     Unsorted = "unsorted", Advice, PastEvent, "A stateful module that asks for sorted input received records out of order.";
 
-    DefaultRetention = "default-retention", Missing, PastEvent,
-        "A table has lost rows because its topic uses the broker's default retention.";
     UncleanElection = "unclean-election", Wrong, PastEvent,
         "An unclean election removed records from which the result was computed.";
     Restored = "restored", Wrong, PastEvent, "A restore from a backup has left the result inconsistent with its sources.";
@@ -110,6 +108,7 @@ codes! {
         "A source was replaced, or a column that the query reads was removed or changed.";
     RebuiltLookup = "rebuilt-lookup", Wrong, PastEvent,
         "A stream-table join looked up rows in a table whose history was changed by a rebuild, replacement or migration.";
+    EarlierRelease = "earlier-release", Wrong, PastEvent, "An early release planned the query, and computed some expressions wrongly.";
     MirrorLookup = "mirror-lookup", Wrong, PastEvent, "A stream-table join looked up rows in a mirrored table, so a record may have matched an older row or none.";
 
     DoubtfulQuery = "doubtful-query", Wrong, Definition,

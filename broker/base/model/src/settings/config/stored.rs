@@ -45,6 +45,11 @@ impl TierConfig {
         value_of(set, Self::ENABLE) == true
     }
 
+    /// Whether these settings enable tiered storage, or rule out uploads.
+    pub fn is_chosen(set: &BTreeMap<String, Value>) -> bool {
+        set.contains_key(Self::ENABLE) || value_of(set, "remote.log.copy.disable") == true
+    }
+
     pub(super) fn of(all: &BTreeMap<String, Value>) -> Option<Self> {
         let [bytes, ms] = LOCAL_RETENTION.map(|name| Some(number(all, name)).filter(|limit| *limit >= 0));
         Self::is_on(all).then(|| Self {
@@ -62,19 +67,6 @@ impl TableConfig {
     /// Whether these settings turn the table on.
     pub fn is_on(set: &BTreeMap<String, Value>) -> bool {
         value_of(set, Self::ENABLE) == true
-    }
-
-    /// Returns the config with the columns that nodes below feature level 14 find in these settings.
-    #[must_use]
-    pub fn plain(self, set: &BTreeMap<String, Value>) -> Self {
-        Self { schema: TableSchema::parse_plain(&value_of(set, SCHEMA)).unwrap_or_default(), ..self }
-    }
-
-    /// Whether a change of settings gives columns that nodes below feature level 14 do not find.
-    pub fn needs_forms_level(old: Option<&BTreeMap<String, Value>>, new: &BTreeMap<String, Value>) -> bool {
-        new_schema(old, new).is_some_and(|schema| {
-            TableSchema::parse(&schema).unwrap_or_default() != TableSchema::parse_plain(&schema).unwrap_or_default()
-        })
     }
 
     pub(super) fn of(all: &BTreeMap<String, Value>) -> Result<Option<Self>, ConfigError> {
@@ -95,17 +87,6 @@ impl ConfigKey {
         self.name.starts_with("local.") || self.name.starts_with("remote.")
     }
 
-    /// Whether versions without an object store reject this value of a setting.
-    pub fn needs_store_level(name: &str, value: &Value) -> bool {
-        match Self::named(name) {
-            Some(key) if key.name == TierConfig::ENABLE => {
-                !value.as_str().is_some_and(|text| text.eq_ignore_ascii_case("false"))
-            }
-            Some(key) if key.takes_text() => !value.is_string(),
-            _ => name.starts_with("iceberg."),
-        }
-    }
-
     /// Whether the value is a text that may be stored. If it is not valid, the default is in use.
     pub(super) fn is_text(&self, value: &Value) -> bool {
         self.takes_text() && value.as_str().is_some_and(|text| text.len() <= limits::KAFKA_SETTING_BYTES_MAX)
@@ -121,6 +102,13 @@ impl ConfigKey {
 }
 
 impl TopicConfig {
+    /// Whether these settings delete records by a retention that nobody has chosen for the topic. Each new topic stores
+    /// the node's `default_ms`, so that value is no choice.
+    pub fn has_default_retention(set: &BTreeMap<String, Value>, default_ms: Option<i64>) -> bool {
+        let is_default = set.get(Self::RETENTION).is_none_or(|ms| ms.as_i64() == default_ms);
+        is_default && !CleanupPolicy::of(set).compact && value_of(set, "retention.bytes") == -1
+    }
+
     /// As [`new`](Self::new), for settings that a client wants. `old` has those of the topic, if it exists.
     ///
     /// # Errors
@@ -261,21 +249,6 @@ mod tests {
             TopicConfig::check_change(None, &stored).expect_err("new ones must parse").name(),
             "local.retention.bytes"
         );
-    }
-
-    #[test]
-    fn only_the_texts_of_older_versions_need_no_feature_level() {
-        for (name, value, needs) in [
-            (TierConfig::ENABLE, json!("False"), false),
-            (TierConfig::ENABLE, json!(false), true),
-            (TierConfig::ENABLE, json!("true"), true),
-            ("local.retention.ms", json!("5"), false),
-            ("local.retention.ms", json!(5), true),
-            ("iceberg.enable", json!(false), true),
-            ("retention.ms", json!(5), false),
-        ] {
-            assert_eq!(ConfigKey::needs_store_level(name, &value), needs, "{name}={value}");
-        }
     }
 
     fn limits(unit: &str, local: i64, whole: i64) -> Value {

@@ -234,7 +234,6 @@ const ORDERS: &[Order] = &[
             "double_counts",
             "description",
             "writers",
-            "lost_rows",
             "repeated_records",
             "result_warnings",
             "stalls",

@@ -22,7 +22,8 @@ impl Draw<'_> {
     }
 
     pub(super) fn details(&mut self) -> NodeDetails {
-        let feature_level = FeatureLevel::new(FEATURE_LEVEL - u32::from(self.one_in(8)));
+        // Logs of earlier releases are replayed too, and a stale copy has another effect in them.
+        let feature_level = FeatureLevel::new(if self.one_in(8) { 17 } else { FEATURE_LEVEL });
         NodeDetails { rack: self.maybe(Self::text), feature_level, ..NodeDetails::default() }
     }
 

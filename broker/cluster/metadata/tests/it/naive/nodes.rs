@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_metadata::{Image, PartitionImage, Registration};
-use levada_model::{DirectoryId, Feature, FeatureLevel, Incarnation, NodeId, RegistrationId};
+use levada_model::{DirectoryId, FeatureLevel, Incarnation, NodeId, RegistrationId};
 use levada_replication::{Membership, NodeDetails};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -48,7 +48,7 @@ impl NaiveNodes {
         if self.is_too_old(&registration.details) {
             return false;
         }
-        let has_copy_checks = self.members().all(|node| node.details.feature_level.has(Feature::CopyChecks));
+        let has_copy_checks = self.members().all(|node| node.details.feature_level.number() >= 18);
         let Some(node) = self.member_mut(registration.node) else { return false };
         let number = usize::try_from(registration.incarnation.0).expect("small");
         match node.registrations.get(number - 1) {
@@ -69,7 +69,7 @@ impl NaiveNodes {
     pub(super) fn raise(&mut self, level: FeatureLevel, runs: &[(NodeId, Incarnation)]) -> bool {
         for (id, incarnation) in runs {
             if let Some(node) = self.member_mut(*id).filter(|node| node.registrations.len() as u64 == incarnation.0) {
-                node.details.feature_level = FeatureLevel::new(level.number().max(node.details.feature_level.number()));
+                node.details.feature_level = level.max(node.details.feature_level);
             }
         }
         true

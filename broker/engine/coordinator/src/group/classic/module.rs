@@ -97,7 +97,7 @@ impl Group {
             // The leader has sent its request again.
             return;
         }
-        let Some(assignor) = self.governing_module(ctx.assignor, topics) else {
+        let Some(assignor) = self.governing_module(ctx.assignor) else {
             self.forget_module();
             return self.take_assignments(ctx, proposed);
         };
@@ -143,9 +143,9 @@ impl Group {
     }
 
     /// The group's setting has changed: rebalances if a module is, or was, responsible for the assignment.
-    pub(crate) fn classic_assignor_changed(&mut self, ctx: &mut Context<'_>, topics: &dyn TopicsView) {
+    pub(crate) fn classic_assignor_changed(&mut self, ctx: &mut Context<'_>) {
         let had_module = self.head.assignor.is_some() || self.classic.module.has_task();
-        if self.head.classic.is_some() && (had_module || self.governing_module(ctx.assignor, topics).is_some()) {
+        if self.head.classic.is_some() && (had_module || self.governing_module(ctx.assignor).is_some()) {
             self.classic.module.target = None;
             self.prepare_if_not_yet(ctx);
         }
@@ -153,7 +153,7 @@ impl Group {
 
     /// Whether the module of a classic group has another active version, or is new to the group.
     pub(crate) fn has_outdated_module(&self, setting: Option<&Arc<str>>, topics: &dyn TopicsView) -> bool {
-        self.governing_module(setting, topics).is_some_and(|assignor| {
+        self.governing_module(setting).is_some_and(|assignor| {
             self.head.assignor.is_none() || self.head.assignor_version != topics.assignor_version(assignor)
         })
     }
@@ -161,7 +161,7 @@ impl Group {
     /// Rebalances a classic group if its module has another active version, or has not seen all partitions. The leader
     /// watches partitions too, but it may have learnt of new ones before this node.
     pub(in crate::group) fn follow_module(&mut self, ctx: &mut Context<'_>, topics: &dyn TopicsView) {
-        let Some(assignor) = self.governing_module(ctx.assignor, topics) else { return };
+        let Some(assignor) = self.governing_module(ctx.assignor) else { return };
         let version = topics.assignor_version(assignor);
         let is_outdated = match &self.classic.module.task {
             Some(task) => task.request != self.module_request(assignor, topics),
@@ -197,11 +197,11 @@ impl Group {
     }
 
     /// The group's setting, if it names a module that replaces the leader's assignments.
-    fn governing_module<'a>(&self, setting: Option<&'a Arc<str>>, topics: &dyn TopicsView) -> Option<&'a Arc<str>> {
+    fn governing_module<'a>(&self, setting: Option<&'a Arc<str>>) -> Option<&'a Arc<str>> {
         let setting = setting?;
         let is_module = ModuleRef::in_setting(split_vote(setting).0).is_some();
         let has_protocol = self.classic_view(None)?.has_module_protocol();
-        (is_module && has_protocol && topics.has_classic_assignors()).then_some(setting)
+        (is_module && has_protocol).then_some(setting)
     }
 
     /// Whether the module may be called for these subscriptions, or else the reason why not.

@@ -1,7 +1,6 @@
 //! An unclean election can lose the records of an open transaction, so that transaction must not commit.
 //!
-//! A transaction notes the last unclean election of each participant that it adds. A later election aborts it. While
-//! the notes cannot be stored, a coordinator that is loaded takes each election for a later one.
+//! A transaction notes the last unclean election of each participant that it adds. A later election aborts it.
 
 use super::super::record::Phase;
 use super::ending::Fencing;
@@ -45,25 +44,21 @@ impl Entry {
         if self.knows_all(&elections) || self.may_have_lost_records(ctx.elections) {
             return;
         }
-        self.elections.extend(elections);
-        if view.may_store() {
-            self.record.elections.clone_from(&self.elections);
-            self.changed = true;
-        }
+        self.record.elections.extend(elections);
+        self.changed = true;
     }
 
     /// A transaction is decided: only the notes of reserved participants stay.
     pub(super) fn forget_elections(&mut self, ctx: &Context<'_>) {
         if let Some(view) = ctx.elections
-            && !self.elections.is_empty()
+            && !self.record.elections.is_empty()
         {
             let reserved = view.last_unclean(&self.record.reserved);
-            self.elections.retain(|at, _| reserved.contains_key(at));
             self.record.elections.retain(|at, _| reserved.contains_key(at));
         }
     }
 
     fn knows_all(&self, elections: &UncleanElections) -> bool {
-        elections.iter().all(|(at, epoch)| self.elections.get(at) >= Some(epoch))
+        elections.iter().all(|(at, epoch)| self.record.elections.get(at) >= Some(epoch))
     }
 }

@@ -23,7 +23,7 @@ impl Entry {
         if !reserved.contains_all(new) {
             self.changed = true;
             let fits = reserved.partitions.union(&new.partitions).count() <= RESERVED_PARTITIONS_MAX;
-            if ctx.allows_reservations && is_of_task(&self.id) && fits {
+            if is_of_task(&self.id) && fits {
                 reserved.add_all(new);
             }
         }

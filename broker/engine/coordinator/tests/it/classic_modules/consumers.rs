@@ -59,14 +59,13 @@ impl Consumers {
     pub(super) fn new(protocol: &'static str) -> Self {
         let mut world = World::new(4);
         world.answers = Answers::ByHand;
-        world.topics.has_classic_assignors = true;
         world.topics.module_version = Some(1);
         Self { world, all: Vec::new(), protocol, next_token: 0 }
     }
 
     pub(super) fn set_assignor(&mut self, assignor: Option<&str>) {
         let world = &mut self.world;
-        let step = world.coordinator.set_assignor(world.now(), &world.topics, &group(), assignor.map(Into::into));
+        let step = world.coordinator.set_assignor(world.now(), &group(), assignor.map(Into::into));
         assert!(world.take(step));
     }
 

@@ -18,52 +18,39 @@ const ABORTED: TransactionError = TransactionError::TransactionEnded { outcome: 
 #[derive(Debug)]
 struct Election {
     epoch: i32,
-    may_store: bool,
 }
 
 impl ElectionsView for Election {
     fn last_unclean(&self, participants: &Participants) -> UncleanElections {
         participants.partitions.get(&partition(0)).map(|at| (*at, LeaderEpoch(self.epoch))).into_iter().collect()
     }
-
-    fn may_store(&self) -> bool {
-        self.may_store
-    }
 }
 
-fn elect(world: &mut World, epoch: i32, may_store: bool) {
-    world.coordinator.watch_elections(Arc::new(Election { epoch, may_store }));
+fn elect(world: &mut World, epoch: i32) {
+    world.coordinator.watch_elections(Arc::new(Election { epoch }));
 }
 
 #[test]
 fn only_a_later_election_aborts_also_with_reservations_and_after_a_load() {
     for id in ["of-a-user", TASK] {
-        for (last_epoch, may_store, loads, commits) in [
-            (1, true, false, true),
-            (1, true, true, true),
-            (2, true, false, false),
-            (2, true, true, false),
-            (1, false, false, true),
-            (1, false, true, false),
-        ] {
+        for (last_epoch, loads, commits) in [(1, false, true), (1, true, true), (2, false, false), (2, true, false)] {
             let mut world = World::new();
-            world.coordinator.allow_reservations();
-            elect(&mut world, 1, may_store);
+            elect(&mut world, 1);
             let producer = world.started(id);
             let first = world.begin(producer).expect("it may begin");
             world.add(first, &[0]).expect("it is open");
             let producer = world.ended(first, Commit).expect("the election was before it");
             let second = world.begin(producer).expect("it may begin");
             world.add(second, &[0]).expect("it is open");
-            assert!(world.log.values().all(|record| record[0] == 1 + u8::from(may_store)), "the version");
+            assert!(world.log.values().all(|record| record[0] == 2), "the version");
             if loads {
                 world.restart();
                 world.write_all();
             }
-            elect(&mut world, last_epoch, may_store);
+            elect(&mut world, last_epoch);
             world.add(second, &[0, 1]).expect("it is open");
             let expected = if commits { Ok(()) } else { Err(ABORTED.into()) };
-            assert_eq!(world.ended(second, Commit).map(drop), expected, "{id} {last_epoch} {may_store} {loads}");
+            assert_eq!(world.ended(second, Commit).map(drop), expected, "{id} {last_epoch} {loads}");
         }
     }
 }
@@ -73,7 +60,7 @@ fn an_older_kafka_client_cannot_commit_and_gets_a_new_epoch() {
     let mut world = World::new();
     let pair = done(world.init_kafka(None));
     world.open_kafka(true, pair);
-    elect(&mut world, 1, true);
+    elect(&mut world, 1);
     assert_eq!(world.resolve(true, pair, TransactionUse::End(Commit)), Err(TransactionError::ProducerFenced.into()));
     assert_eq!(world.state("t"), Some(TransactionState::Prepared(Abort)));
     world.write_all();

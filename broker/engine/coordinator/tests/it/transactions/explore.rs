@@ -125,7 +125,7 @@ impl State {
         let partition = Partition { epoch: -1, undecided: None, decided: BTreeMap::new() };
         Self {
             id: transactional_id(id),
-            coordinator: new_coordinator(),
+            coordinator: TransactionCoordinator::new(OPTIONS),
             log: BTreeMap::new(),
             on_the_way: Vec::new(),
             sent: Vec::new(),
@@ -312,7 +312,7 @@ impl State {
         self.deaths += 1;
         self.on_the_way.clear();
         self.clients.iter_mut().for_each(|client| client.waits = false);
-        self.coordinator = new_coordinator();
+        self.coordinator = TransactionCoordinator::new(OPTIONS);
         for (key, value) in &self.log {
             self.coordinator.replay(key, Some(value)).expect("it can be read");
         }
@@ -510,12 +510,6 @@ impl Model for Small {
         }
         properties
     }
-}
-
-fn new_coordinator() -> TransactionCoordinator {
-    let mut coordinator = TransactionCoordinator::new(OPTIONS);
-    coordinator.allow_reservations();
-    coordinator
 }
 
 #[test]

@@ -23,7 +23,6 @@ fn commit(world: &mut World, producer: Producer, partitions: &[u32]) -> (Produce
 /// reserved, too.
 fn loaded() -> (World, Producer, TransactionHandle) {
     let mut world = World::new();
-    world.coordinator.allow_reservations();
     let first = world.started(TASK);
     let (producer, _) = commit(&mut world, first, &[0, 1]);
     let transaction = world.begin(producer).expect("it may begin");
@@ -44,21 +43,13 @@ fn marked_after_a_load(world: &mut World, producer: Producer) -> Participants {
 #[test]
 fn a_task_stores_only_the_outcome_if_earlier_transactions_had_its_participants() {
     let many: Vec<_> = (0..129).collect();
-    for (id, is_allowed, partitions, wanted) in [
-        (TASK, true, &[0, 1][..], 1),
-        (TASK, true, &many[..], 2),
-        (TASK, false, &[0, 1][..], 4),
-        ("of-a-user", true, &[0, 1][..], 4),
-    ] {
+    for (id, partitions, wanted) in [(TASK, &[0, 1][..], 1), (TASK, &many[..], 2), ("of-a-user", &[0, 1][..], 4)] {
         let mut world = World::new();
-        if is_allowed {
-            world.coordinator.allow_reservations();
-        }
         let producer = world.started(id);
         let (producer, _) = commit(&mut world, producer, partitions);
         let (producer, _) = commit(&mut world, producer, &[2]);
         assert_eq!(world.marked(handle(off(producer, -1))), Some((participants(&[2], &["g"]), Commit)));
-        assert_eq!(commit(&mut world, producer, partitions).1, wanted, "{id} {is_allowed}");
+        assert_eq!(commit(&mut world, producer, partitions).1, wanted, "{id}");
     }
 }
 
@@ -67,7 +58,6 @@ fn a_commit_drops_the_reservations_that_recent_commits_did_not_use() {
     // The epoch that writes to partition 1, the last epoch that commits, and the partitions that are reserved then.
     for (rare, last, reserved) in [(1, 127, &[0, 1][..]), (1, 128, &[0]), (64, 64, &[0, 1]), (64, 128, &[0])] {
         let mut world = World::new();
-        world.coordinator.allow_reservations();
         let mut producer = world.started(TASK);
         for epoch in 0..=last {
             let records;
@@ -95,7 +85,6 @@ fn reservations_that_have_ended_do_not_return_as_used_ones() {
         [|world, producer| world.ended(handle(producer), Abort).expect("it is open"), |world, _| world.started(TASK)];
     for end in ends {
         let (mut world, producer, _) = loaded();
-        world.coordinator.allow_reservations();
         let (producer, _) = commit(&mut world, producer, &[1]);
         let mut producer = end(&mut world, producer);
         while producer.epoch.0 <= 64 {
@@ -164,7 +153,6 @@ impl ProcessorsView for OneProcessor {
 #[test]
 fn only_the_ids_of_a_deleted_processor_expire_early() {
     let mut world = World::new();
-    world.coordinator.allow_reservations();
     world.coordinator.watch_processors(Arc::new(OneProcessor));
     let producers = ["__processor.deleted.t.0", "__processor.kept.t.0", "of-a-user"].map(|id| {
         let first = world.started(id);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_engine_errors::ClusterError;
-use levada_model::{CollectTree, Feature, NodeId, TopicId};
+use levada_model::{CollectTree, NodeId, TopicId};
 use levada_node_context::Context;
 use levada_peers::PeerCall;
 use levada_threads::join_all;
@@ -37,17 +37,9 @@ pub(crate) async fn may_be_compacted(context: &Context, topic: &Topic) -> Result
     if call.answer(context) {
         return Ok(true);
     }
-    if !nodes.has(Feature::SourceStarts) {
-        return Ok(image.is_compacted());
-    }
     let replicas = image.rows().flat_map(|(_, row)| row.replicas.iter().copied());
     let others: BTreeSet<NodeId> =
         replicas.filter(|node| *node != context.node() && nodes.is_live(*node)).collect_tree();
-    // An older node does not know the earlier passes of a restored log. A restore begins with an unclean election.
-    let may_be_restored = image.is_compacted() && image.rows().any(|(_, row)| row.unclean.is_some());
-    if may_be_restored && !others.is_empty() && !nodes.has(Feature::Removals) {
-        return Ok(true);
-    }
     let deadline = Instant::now() + RESPONSE_WAIT;
     let calls: Vec<_> = others.iter().map(|node| context.peers.call(*node, &call, deadline)).collect();
     for (node, response) in others.iter().zip(join_all(calls).await) {

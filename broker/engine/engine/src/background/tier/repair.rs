@@ -92,9 +92,6 @@ impl Uploader {
         if node == self.context.node() {
             return self.serve_repair(call).await;
         }
-        if !self.can_check(node) {
-            return Err(failed("its version cannot repair; upgrade it"));
-        }
         self.context.ask(node, call, REPAIR_WAIT).await.map_err(failed)?
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use levada_api::FailedUpload;
 use levada_metadata::{Command, Image, TierEntry};
-use levada_model::{Backoff, Feature, LeaderEpoch, MemoryBudget, NodeId, Offset, PartitionIndex, ordered};
+use levada_model::{Backoff, LeaderEpoch, MemoryBudget, Offset, PartitionIndex, ordered};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
@@ -154,19 +154,12 @@ impl Uploader {
     /// The failed uploads of all nodes that answer, sorted.
     #[boxed]
     pub async fn failed_anywhere(&self) -> Vec<FailedUpload> {
-        let mut nodes = self.context.other_nodes();
-        nodes.retain(|node| self.can_check(*node));
+        let nodes = self.context.other_nodes();
         let asked = nodes.into_iter().map(|node| self.context.ask(node, &ReadFailedUploads, ANSWER_WAIT_MAX));
         let mut failed: Vec<_> = join_all(asked).await.into_iter().flatten().flatten().collect();
         failed.extend(self.failed_here());
         ordered::sort(&mut failed);
         failed
-    }
-
-    /// Whether a node knows the calls about failed uploads and repairs.
-    pub(super) fn can_check(&self, node: NodeId) -> bool {
-        let image = self.context.metadata.image();
-        image.nodes.members().any(|(id, member)| id == node && member.details.feature_level.has(Feature::StoreHealth))
     }
 
     async fn wait_until_idle(&self) {

@@ -3,10 +3,10 @@
 
 use levada_api::{RedriveOutcome, RedriveResult};
 use levada_coordinator::ReturnedRecord;
-use levada_engine_errors::{QueueError, RedriveError};
+use levada_engine_errors::RedriveError;
 use levada_extension::TopicPartition;
 use levada_log::RecordRef;
-use levada_model::{Feature, GroupName, Operation, Resource, TopicName};
+use levada_model::{GroupName, Operation, Resource, TopicName};
 use levada_reads::key_hash;
 use levada_running_coordinators::queue_result;
 
@@ -32,7 +32,6 @@ impl Run<'_> {
         source: &TopicName,
         result: &mut RedriveResult,
     ) -> Result<RedriveOutcome, RedriveError> {
-        self.engine.parts.context.metadata.image().nodes.require(Feature::QueueRedrives).map_err(QueueError::from)?;
         let redrives = letter.headers.redrive_count + 1;
         result.to = Some(source.to_string());
         result.queue = Some(queue.to_string());

@@ -10,7 +10,7 @@ use levada_engine_errors::{RedriveError, TopicError};
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Flaw, Image, ResultUpdate, SourcePosition, StartPosition};
 use levada_model::dead_letter::{is_whole_request, reset_epoch, was_never_stored};
-use levada_model::{CollectTree, Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
+use levada_model::{CollectTree, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
 
 use super::{Letter, NO_DIGEST, Original, Run};
@@ -134,7 +134,7 @@ impl Run<'_> {
         request: &ProduceRequest,
     ) -> Result<(), RedriveError> {
         let image = self.engine.parts.context.metadata.image();
-        if !image.nodes.has(Feature::RedriveFlaws) || self.repeats.marked.contains(repeat) {
+        if self.repeats.marked.contains(repeat) {
             return Ok(());
         }
         let Repeat { cause: Cause { topic, rejecter, has_first_copy }, others } = repeat;
@@ -201,9 +201,7 @@ impl Run<'_> {
         if !others.is_empty() {
             text = format!("{text}; these readers get them twice: {}", self.describe_readers(others).join(", "));
         }
-        if image.nodes.has(Feature::RedriveFlaws)
-            && others.iter().any(|reader| !counting_results(&image, reader, topic).is_empty())
-        {
+        if others.iter().any(|reader| !counting_results(&image, reader, topic).is_empty()) {
             text.push_str("; their stored results are marked until an owner accepts that");
         }
         format!("{text}; to repeat nothing, {}", self.remedy(&image, cause))

@@ -56,8 +56,8 @@ impl EngineHandle {
         Ok(modules.copy_for(name, &*modules.load_version(version).await?))
     }
 
-    /// A version of a module, if it is loaded. Only an older node asks without a name.
-    pub fn loaded_version(&self, name: Option<&ModuleName>, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+    /// A version of a module, if it is loaded.
+    pub fn loaded_version(&self, name: &ModuleName, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
         self.context.modules.loaded_copy(name, digest)
     }
 

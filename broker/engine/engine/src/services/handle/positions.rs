@@ -25,7 +25,7 @@ impl EngineHandle {
         self.groups.positions(group).await
     }
 
-    /// What a backup has of all groups, also of those with members. All nodes need the feature level of the store.
+    /// What a backup has of all groups, also of those with members.
     #[boxed]
     pub async fn saved_groups(&self) -> Result<Vec<SavedGroup>, GroupError> {
         self.groups.shards().saved().await?.concat().await

@@ -36,6 +36,11 @@ impl EngineHandle {
         self.context.default_retention_ms
     }
 
+    /// Whether all nodes reach the object store.
+    pub fn has_shared_store(&self) -> bool {
+        self.context.has_shared_store()
+    }
+
     /// The topic of this name, if it is open on this node.
     pub fn topic(&self, name: &TopicName) -> Option<Arc<Topic>> {
         self.context.catalog.get(name)
@@ -198,7 +203,7 @@ impl EngineHandle {
     }
 
     /// Waits until the earlier statements of all nodes that change one of these keys have released their locks. Each
-    /// key is a hash that all nodes compute alike. It needs `Feature::Updates`.
+    /// key is a hash that all nodes compute alike.
     #[boxed]
     pub async fn lock_keys(&self, topic: &Topic, keys: Vec<u64>) -> KeyLock {
         let leader = topic.state().partitions().find_map(|partition| partition.leader());

@@ -2,7 +2,7 @@
 
 use levada_access::Quota;
 use levada_model::dead_letter::{RefusedOrigin, RefusedRecord};
-use levada_model::{Feature, Header, Principal, TopicName, dead_letter, limits};
+use levada_model::{Header, Principal, TopicName, dead_letter, limits};
 
 use super::{DeadLetterError, DeadLetters};
 use crate::write::produce::{Acks, Idempotence, ProduceRecord, ProduceRequest, Produced, check_replicas};
@@ -13,7 +13,7 @@ impl DeadLetters {
         &self,
         who: &Principal,
         source: &TopicName,
-        mut letters: Vec<RefusedRecord>,
+        letters: Vec<RefusedRecord>,
         once: Idempotence,
     ) -> Result<Produced, DeadLetterError> {
         // A wrong name must not create a topic.
@@ -30,9 +30,6 @@ impl DeadLetters {
         }
         // The records themselves have counted with their request.
         self.context.access.meter(who).charge(Quota::BytesIn, letters.iter().map(|refused| refused.reason.len()).sum());
-        if !self.context.metadata.image().nodes.has(Feature::RefusedTimestamps) {
-            letters.iter_mut().for_each(|refused| refused.timestamp = None);
-        }
         let records = letters.into_iter().map(|refused| letter(refused, source)).collect();
         let once = if matches!(once, Idempotence::Key { .. }) { once } else { Idempotence::No };
         let request = ProduceRequest { records, once, ..ProduceRequest::default() };

@@ -149,7 +149,6 @@ impl RecordWriter {
         partition: PartitionIndex,
         batches: Vec<BatchBuf>,
     ) -> Result<Vec<BatchBuf>, ProduceError> {
-        self.check_windows(&batches)?;
         if !state.checks_records() {
             return Ok(batches);
         }

@@ -12,7 +12,7 @@ use levada_engine_errors::{KafkaProduceError, ProduceError, RecordFault};
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
 use levada_model::{
-    Backoff, Compression, Feature, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
+    Backoff, Compression, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
 };
 use levada_partition::NewAppend;
 use levada_threads::{CpuWork, boxed, run_for};
@@ -124,13 +124,6 @@ impl RecordWriter {
             topic.placed_by_kafka.add(header.record_count.into());
         }
         Ok(AcceptedBatch { partition, append })
-    }
-
-    /// Rejects batches that a node of an older version could not unpack.
-    pub(super) fn check_windows(&self, batches: &[BatchBuf]) -> Result<(), ProduceError> {
-        let Some(index) = batches.iter().position(BatchBuf::has_large_window) else { return Ok(()) };
-        let known = self.context.metadata.image().nodes.require(Feature::LargeZstdWindows);
-        known.map_err(|older| ProduceError::Batch { index, detail: format!("{older}, or use a level up to 19") })
     }
 
     fn check_kafka_producer(

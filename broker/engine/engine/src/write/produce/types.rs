@@ -75,7 +75,7 @@ pub struct ProduceRequest {
     pub once: Idempotence,
     /// Store the records only if this is the partition's next offset; all records go to one partition.
     pub expected_offset: Option<Offset>,
-    /// The records from that offset on that count. Another value than the default needs `Feature::Updates`.
+    /// The records from that offset on that count.
     pub conflicts: Conflicts,
     /// The partition for records with neither key nor partition: the one of the client's previous records. Ignored if
     /// the topic has no such partition, or a module as partitioner.

@@ -1,12 +1,12 @@
 //! Logins, permissions, the audit topic and quotas in a cluster.
 
 use std::assert_matches;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::AtomicBool;
 
 use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode, TransactionOutcome};
 use levada_harness::modules::start_cluster;
 use levada_harness::{Cluster, simulate, ticket_scope};
-use levada_model::{FEATURE_LEVEL, Feature, NodeId, OlderNode};
+use levada_model::NodeId;
 
 use super::processors::{log_lines, write_log_lines};
 use super::quotas::limit_storage;
@@ -67,23 +67,17 @@ fn a_login_code_works_once_at_any_node() {
 }
 
 #[test]
-fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
+fn the_first_principal_waits_for_the_node_that_lets_everyone_in() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::Logins.level() - 1));
         let is_off = Arc::new(AtomicBool::new(true));
-        let own_level = level.clone();
         let own_is_off = is_off.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { own_level.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
             options.access.mode =
                 if node == 3 && own_is_off.load(Ordering::Relaxed) { LoginMode::Off } else { LoginMode::On };
         });
         let cluster = cluster.await;
         let first = async || cluster.node(2).create_token(&operator(), new_token("a", None)).await.map(drop);
-        assert_eq!(
-            first().await,
-            Err(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::Logins.wording()) }))
-        );
+        assert_eq!(first().await, Err(AccessError::OpenNode(NodeId(3))));
 
         // Meanwhile the clients of the open node reach all coordinators, and nothing new is stored.
         create(&cluster.node(2), "t", &[]).await;
@@ -93,10 +87,6 @@ fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
         cluster.node(2).run_maintenance().await;
         assert!(cluster.node(2).inspect_topic(&operator(), &name("__audit")).await.is_err());
 
-        level.store(FEATURE_LEVEL, Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        assert_eq!(first().await, Err(AccessError::OpenNode(NodeId(3))));
         is_off.store(false, Ordering::Relaxed);
         cluster.stop(3).await;
         cluster.restart(3).await;

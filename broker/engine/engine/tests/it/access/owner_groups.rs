@@ -3,7 +3,7 @@
 use levada_access::ExternalIdentity;
 use levada_harness::queues::Worker;
 use levada_harness::{Cluster, simulate};
-use levada_model::{Feature, Resource, Timestamp};
+use levada_model::{Resource, Timestamp};
 
 use super::owners::{QUEUE, assert_letters, put_queue, reject};
 use super::processors::{NEEDS, assert_running, assert_stopped, put};
@@ -110,18 +110,6 @@ fn with_the_option_the_groups_that_a_queue_has_stored_no_longer_count() {
             assert_letters(&worker, stored + 1, None).await;
             advance(&bench, LIFETIME_MS).await;
         }
-    });
-}
-
-#[test]
-fn nothing_is_remembered_while_a_node_is_older() {
-    simulate(1, async {
-        let mut options = options(&Bench::sim().0);
-        options.access.owner_groups_ms = Some(60_000);
-        options.cluster.feature_level = Feature::OwnerGroups.level() - 1;
-        let node = Node::open(options).expect("the engine opens");
-        grant(&node, "group:dev", NEEDS).await;
-        assert!(!may_read(&node, &log_in_with(&node, 1, DEV).await.without_login()));
     });
 }
 

@@ -9,7 +9,7 @@ use levada_harness::processors::{called, failing, spec};
 use levada_harness::queues::Worker;
 use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{eventually, simulate};
-use levada_model::{Offset, limits};
+use levada_model::{Offset, QueueConfig, limits};
 use levada_processors::{ProcessorState, Then};
 
 use super::processors::info;
@@ -119,12 +119,16 @@ fn a_queue_without_an_owner_keeps_its_own_topic_and_needs_its_creator_for_anothe
         [("t.dead-letter", 2, None), ("out", 1, Some("the queue has no owner, and its creator a may not write"))]
     {
         simulate(1, async {
-            let mut options = options(&Bench::sim().0);
-            options.cluster.feature_level = 14;
-            let node = Node::open(options).expect("the engine opens");
+            let node = Node::open(options(&Bench::sim().0)).expect("the engine opens");
             create(&node, "t", &[]).await;
             let needs = format!("create topic {letters}, write topic {letters}");
-            let worker = put_queue(&node, grant(&node, "a", &format!("{QUEUE}, {needs}")).await, letters).await;
+            let worker = put_queue(&node, grant(&node, "a", &format!("{QUEUE}, {needs}")).await, "").await;
+            // As the releases before feature level 15 stored the setting.
+            let route = node.processors.engine().queues().route(&worker.queue).await.expect("the queue exists");
+            let known = route.queue_config(worker.queue.clone()).await.expect("its settings");
+            let config = QueueConfig::from_json(&json!({ LETTERS_TOPIC: letters }).to_string()).expect("valid");
+            let stored = route.configure_queue(worker.queue.clone(), "a".into(), known, config, false).await;
+            assert_matches!(stored, Ok(Ok(true)));
             reject(&worker, &["1"]).await;
             assert_letters(&worker, 1, None).await;
             assert_eq!(worker.describe().await.owner, None);

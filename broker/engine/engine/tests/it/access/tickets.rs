@@ -1,8 +1,8 @@
 //! Tickets with a subject in a cluster: their feature level, their writes at any node, and the audit topic.
 
-use levada_engine::{AccessError, TicketScope};
-use levada_harness::{Cluster, simulate, ticket_scope, to};
-use levada_model::{FEATURE_LEVEL, Feature, NodeId, OlderNode, TicketWrite};
+use levada_engine::TicketScope;
+use levada_harness::{Cluster, simulate, to};
+use levada_model::TicketWrite;
 
 use super::*;
 
@@ -13,22 +13,6 @@ fn scope_of(subject: &str) -> TicketScope {
         .writes
         .insert(name("t"), Arc::new(TicketWrite { key: Some(subject.to_owned()), ..TicketWrite::default() }));
     scope
-}
-
-#[test]
-fn a_ticket_with_a_subject_waits_for_the_older_node_and_one_with_only_topics_does_not() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { Feature::PageTickets.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        let refused = cluster.node(2).create_ticket(&operator(), scope_of("ana"), 60_000).await;
-        assert_eq!(
-            refused.err(),
-            Some(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::PageTickets.wording()) }))
-        );
-        cluster.node(2).create_ticket(&operator(), ticket_scope(&["t"]), 60_000).await.expect("a ticket");
-    });
 }
 
 #[test]

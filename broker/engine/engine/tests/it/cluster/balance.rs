@@ -2,20 +2,18 @@
 
 use std::assert_matches;
 use std::num::NonZeroU64;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use levada_engine::{AdminError, Engine, EngineOptions, RebalanceDescription, RebalanceState, Watermarks};
 use levada_harness::{Cluster, all, create, eventually, me, name, pass, produce, random_seed, request, to};
 use levada_history::Dice;
-use levada_model::{Feature, NodeId};
+use levada_model::NodeId;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::groups::set_offset;
 use super::operations::simulate_seeds;
 use super::seeds::Invariants;
-use super::versions::{start, upgrade};
 use crate::groups::committed;
 
 const OFFSETS: &str = "__consumer_offsets";
@@ -250,36 +248,22 @@ async fn rebalance_under_faults(cluster: &Cluster) {
 }
 
 #[test]
-fn a_rebalance_waits_for_the_upgrade_of_all_nodes() {
+fn all_groups_commit_after_two_failures_of_five_voters() {
     simulate_seeds(async || {
-        let (cluster, level) = start(2, Feature::Rebalances.level() - 1, 3).await;
-        level.store(Feature::Rebalances.level(), Ordering::Relaxed);
-        upgrade(&cluster, 1).await;
-        let refused = cluster.node(1).begin_rebalance(&me(), None).await.expect_err("node 2 is old");
-        assert!(refused.to_string().contains("node 2 runs an older version"), "{refused}");
-    });
-}
-
-#[test]
-fn all_groups_of_an_upgraded_cluster_commit_after_two_failures_of_five_voters() {
-    simulate_seeds(async || {
-        let (cluster, level) = start(5, Feature::Rebalances.level() - 1, 5).await;
+        let cluster = Cluster::start_with(5, |_, options| options.cluster.voters = 5).await;
         create(&cluster.node(1), "t", 1, &[("replication.factor", json!(5)), ("min.insync.replicas", json!(3))]).await;
         produce(&cluster.node(1), "t", vec![to(0, "x")]).await;
         let groups: Vec<_> = (0..20).map(|number| format!("g{number}")).collect();
         for group in &groups {
             set_offset(&cluster.node(1), group, "t", 1).await.expect("it is committed");
         }
-        assert_eq!(cluster.replicas(1, OFFSETS, 0).row.replicas.len(), 3, "old nodes would reset the settings");
-        level.store(Feature::Rebalances.level(), Ordering::Relaxed);
-        for node in 1..=5 {
-            upgrade(&cluster, node).await;
-        }
         until_offsets_have(&cluster.node(1), 5, 3).await;
-        upgrade(&cluster, 1).await;
+        let before = cluster.node(1).describe_topic(&me(), &name(OFFSETS)).expect("it exists").version;
+        cluster.stop(1).await;
+        cluster.restart(1).await;
         cluster.in_sync().await;
         let version = cluster.node(1).describe_topic(&me(), &name(OFFSETS)).expect("it exists").version;
-        assert_eq!(version, 3, "a start keeps the settings");
+        assert_eq!(version, before, "a start keeps the settings");
 
         let first = cluster.controller().await;
         let second = cluster.other_than(&[first]);

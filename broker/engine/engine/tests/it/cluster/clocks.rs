@@ -1,8 +1,6 @@
 //! Nodes compare their clocks: one that is far from the majority of the voters uses the majority's time, and deletes
 //! nothing by age.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use levada_access::Subject;
@@ -10,7 +8,7 @@ use levada_engine::{NewToken, Presented, StartPosition};
 use levada_harness::{
     Calls, Cluster, Effect, LONG, all, create, eventually, fetch, me, name, pass, produce, record, simulate,
 };
-use levada_model::{Feature, NodeId, Principal, RequestSource};
+use levada_model::{NodeId, Principal, RequestSource};
 use levada_soak::quick_or_full;
 use serde_json::json;
 
@@ -253,26 +251,5 @@ fn a_clock_near_the_limit_does_not_change_its_state_again_and_again() {
             assert_uses_clock_of(&cluster, 1, if is_far { 2 } else { 1 });
             assert_eq!(cluster.node(1).stats().clock_skew_ms > 0, is_far);
         }
-    });
-}
-
-#[test]
-fn nodes_compare_their_clocks_only_when_all_are_upgraded() {
-    simulate(1, async {
-        let older = Arc::new(AtomicU32::new(1));
-        let shared = older.clone();
-        let cluster = Cluster::start_with(3, move |node, options| {
-            if node == shared.load(Ordering::Relaxed) {
-                options.cluster.feature_level = Feature::ClockComparisons.level() - 1;
-            }
-        });
-        let cluster = cluster.await;
-        cluster.jump_clock(3, 2 * HOUR_MS);
-        compared().await;
-        assert_eq!(cluster.calls("read-clock"), 0);
-        older.store(0, Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        eventually("the clock is compared", async || cluster.node(3).stats().clock_skew_ms > 0).await;
     });
 }

@@ -7,7 +7,7 @@ use levada_engine::{AlterTopic, Engine, Forecast};
 use levada_harness::processors::{called, put, spec};
 use levada_harness::queues::Worker;
 use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, pass, produce, record, simulate, to};
-use levada_model::{Feature, GroupName, Rate};
+use levada_model::{GroupName, Rate};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -149,24 +149,22 @@ fn compaction_is_no_loss() {
 }
 
 #[test]
-fn a_silent_leader_or_an_older_node_makes_the_forecast_unavailable_and_nothing_runs_unasked() {
-    for level in [Feature::NodeReports.level(), Feature::NodeReports.level() - 1] {
-        simulate(1, async {
-            let cluster = Cluster::start_with(2, move |_, options| options.cluster.feature_level = level).await;
-            create(&cluster.node(1), "in", 1, &[]).await;
-            let mut load = Load::begin(&cluster, 0, 0).await;
-            load.run_until(&cluster, 4).await;
-            assert_eq!(cluster.calls("read-outlooks"), 0);
-            cluster.block(Calls::all().named("read-outlooks"), Effect::Lose);
-            let asked = Instant::now();
-            let engine = cluster.node(coordinator(&cluster, &load.group).await);
-            assert_eq!(forecast_of(&engine, &load.group).await, Forecast::UNAVAILABLE);
-            assert!(asked.elapsed() < STEP);
-            let (_, lag) = engine.group_lags().await.remove(0);
-            assert_eq!((lag.total(), lag.forecast), (load.written, Forecast::UNAVAILABLE));
-            assert_eq!(cluster.calls("read-outlooks") > 0, level == Feature::NodeReports.level());
-        });
-    }
+fn a_silent_leader_makes_the_forecast_unavailable_and_nothing_runs_unasked() {
+    simulate(1, async {
+        let cluster = Cluster::start(2).await;
+        create(&cluster.node(1), "in", 1, &[]).await;
+        let mut load = Load::begin(&cluster, 0, 0).await;
+        load.run_until(&cluster, 4).await;
+        assert_eq!(cluster.calls("read-outlooks"), 0);
+        cluster.block(Calls::all().named("read-outlooks"), Effect::Lose);
+        let asked = Instant::now();
+        let engine = cluster.node(coordinator(&cluster, &load.group).await);
+        assert_eq!(forecast_of(&engine, &load.group).await, Forecast::UNAVAILABLE);
+        assert!(asked.elapsed() < STEP);
+        let (_, lag) = engine.group_lags().await.remove(0);
+        assert_eq!((lag.total(), lag.forecast), (load.written, Forecast::UNAVAILABLE));
+        assert!(cluster.calls("read-outlooks") > 0);
+    });
 }
 
 #[test]

@@ -2,24 +2,16 @@
 
 use std::assert_matches;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use levada_engine::{
-    Engine, FoundVersion, ModuleError, NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions,
-};
-use levada_fake_host::{HostHandle, module};
-use levada_harness::modules::named;
+use levada_engine::{Engine, FoundVersion, NewSchema, RegistryError, SchemaKey, Versions};
 use levada_harness::{Calls, Cluster, Effect, Noise, create, me, pass, produce, record, simulate};
 use levada_model::limits::{SCHEMA_BYTES_MAX, SCHEMA_IDS_SKIPPED};
-use levada_model::{Compatibility, Feature, NodeId, OlderNode, SchemaId, SchemaType, Subject};
+use levada_model::{SchemaId, SchemaType, Subject};
 use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
-
-use super::versions::{start, upgrade};
 
 fn subject(name: &str) -> Subject {
     Subject::new(name).expect("a subject")
@@ -144,64 +136,6 @@ fn a_node_that_lags_catches_up_before_it_rejects_a_record_for_the_latest_version
 }
 
 #[test]
-fn the_schema_of_a_config_may_backtrack_only_if_all_nodes_know_that() {
-    for is_older in [true, false] {
-        simulate(1, async {
-            let cluster = Cluster::start_with(2, move |node, options| {
-                options.modules = Some(Arc::new(HostHandle::default()));
-                if is_older && node == 1 {
-                    options.cluster.feature_level = Feature::BacktrackingConfigs.level() - 1;
-                }
-            });
-            let cluster = cluster.await;
-            let node = cluster.node(2);
-            let [linear, backtracking] =
-                ["^a", "^(?!a)"].map(|pattern| module(&["transform"], json!({ "schema": { "pattern": pattern } })));
-            node.put_module(&me(), &named("m"), linear, true).await.expect("each node can load it");
-            let put = node.put_module(&me(), &named("m"), backtracking, true).await;
-            assert_matches!((is_older, &put), (true, Err(ModuleError::OlderNode(_))) | (false, Ok(_)), "{put:?}");
-        });
-    }
-}
-
-#[test]
-fn a_json_schema_gets_the_unevaluated_rules_only_after_the_last_upgrade() {
-    simulate(1, async {
-        let (cluster, level) = start(2, Feature::UnevaluatedKeywords.level() - 1, 3).await;
-        level.store(Feature::UnevaluatedKeywords.level(), Ordering::Relaxed);
-        for (node, name, text) in [(1, "early", "true"), (2, "late", "false")] {
-            upgrade(&cluster, node).await;
-            let stored = register(&cluster.node(1), name, NewSchema { kind: SchemaType::Json, ..avro(text) }).await;
-            assert_eq!(stored.expect("it is valid").schema.checks_unevaluated, name == "late");
-        }
-    });
-}
-
-#[test]
-fn what_older_nodes_cannot_read_waits_for_the_last_upgrade() {
-    simulate(1, async {
-        let (cluster, level) = start(2, Feature::RevisedSchemas.level() - 1, 3).await;
-        level.store(Feature::RevisedSchemas.level(), Ordering::Relaxed);
-        upgrade(&cluster, 1).await;
-        let node = cluster.node(1);
-        let [early, lenient] = ["message M { map<int32, M> m = 1; message N {} }", "option (team) = 'a';"]
-            .map(|text| NewSchema { kind: SchemaType::Protobuf, ..avro(text) });
-        let stored = register(&node, "early", early.clone()).await.expect("all nodes compile it");
-        assert!(!stored.schema.is_revised);
-        let refused = register(&node, "s", lenient.clone()).await;
-        assert_matches!(refused, Err(RegistryError::OlderNode(OlderNode { node: NodeId(2), .. })));
-        let config = SettingsChange::Config(RegistrySettings { normalize: Some(true), ..RegistrySettings::default() });
-        assert!(node.change_registry_settings(&me(), None, config).await.is_err());
-
-        upgrade(&cluster, 2).await;
-        assert!(register(&node, "s", lenient).await.expect("all nodes compile it").schema.is_revised);
-        node.change_registry_settings(&me(), None, config).await.expect("all nodes know it");
-        // Its producers keep their id, although `normalize` would give a new schema other indexes.
-        assert_eq!(node.register_schema(&me(), &subject("early"), early.request(true)).await, Ok(stored));
-    });
-}
-
-#[test]
 fn without_a_quorum_known_schemas_work_and_new_ones_fail() {
     simulate(1, async {
         let cluster = Cluster::start(3).await;
@@ -216,28 +150,6 @@ fn without_a_quorum_known_schemas_work_and_new_ones_fail() {
         assert_matches!(missing, Err(RegistryError::NoSchema(_)));
         let new = register(&node, "s", avro(r#""long""#)).await;
         assert_matches!(new, Err(RegistryError::Cluster(_)));
-    });
-}
-
-#[test]
-fn the_registry_changes_only_after_the_last_node_is_upgraded() {
-    simulate(1, async {
-        let (cluster, level) = start(3, Feature::Schemas.level() - 1, 3).await;
-        level.store(Feature::Schemas.level(), Ordering::Relaxed);
-        upgrade(&cluster, 1).await;
-        upgrade(&cluster, 2).await;
-        let node = cluster.node(1);
-        let older =
-            Some(RegistryError::OlderNode(OlderNode { node: NodeId(3), feature: Some(Feature::Schemas.wording()) }));
-        assert_eq!(register(&node, "s", documented(1)).await.err(), older);
-        let change = SettingsChange::Config(RegistrySettings {
-            compatibility: Some(Compatibility::Full),
-            ..RegistrySettings::default()
-        });
-        assert_eq!(node.change_registry_settings(&me(), None, change).await.err(), older);
-        assert_eq!(all_versions(&node), []);
-        upgrade(&cluster, 3).await;
-        assert_eq!(register(&node, "s", documented(1)).await.expect("all nodes know it").id, SchemaId(1));
     });
 }
 
@@ -266,16 +178,16 @@ fn the_largest_schema_reaches_all_nodes_and_a_deleted_id_stays_unused_after_a_po
 }
 
 #[test]
-fn a_recovery_skips_ids_unless_a_node_was_too_old_to_give_any() {
-    for (level, first_id) in [(Feature::Schemas.level(), SCHEMA_IDS_SKIPPED + 1), (Feature::Schemas.level() - 1, 1)] {
-        simulate(1, async move {
-            let (cluster, next_level) = start(2, level, 3).await;
-            cluster.kill(2);
-            cluster.kill(1);
-            Engine::recover(&cluster.disk(1), "data".as_ref()).expect("recovered");
-            next_level.store(Feature::Schemas.level(), Ordering::Relaxed);
-            cluster.restart(1).await;
-            assert_eq!(register(&cluster.node(1), "s", documented(1)).await.expect("it is stored").id.0, first_id);
-        });
-    }
+fn a_recovery_skips_ids_that_the_lost_nodes_may_have_given() {
+    simulate(1, async move {
+        let cluster = Cluster::start(2).await;
+        cluster.kill(2);
+        cluster.kill(1);
+        Engine::recover(&cluster.disk(1), "data".as_ref()).expect("recovered");
+        cluster.restart(1).await;
+        assert_eq!(
+            register(&cluster.node(1), "s", documented(1)).await.expect("it is stored").id.0,
+            SCHEMA_IDS_SKIPPED + 1
+        );
+    });
 }

@@ -13,7 +13,7 @@ use levada_harness::{
     simulate, to,
 };
 use levada_log::NewBatch;
-use levada_model::{Feature, NodeId, Offset, TransactionalId};
+use levada_model::{NodeId, Offset, TransactionalId};
 use levada_processors::ProcessorSpec;
 use serde_json::json;
 
@@ -146,19 +146,5 @@ fn a_processor_waits_for_the_disk_of_its_sink_and_then_copies_each_record_once()
         assert_eq!(stored(&engine, 2).await, [""; 0]);
         set_free_bytes(&cluster, 3, LOW).await;
         eventually("it has copied them", async || stored(&engine, 2).await == ["1", "2"]).await;
-    });
-}
-
-#[test]
-fn beside_an_older_node_each_node_knows_only_its_own_disk() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            (options.watermarks, options.cluster.feature_level) = (WATERMARKS, Feature::NodeReports.level() - 2 + node);
-        });
-        let cluster = cluster.await;
-        create_on(&cluster, &[&[1, 2]], &[]).await;
-        set_free_bytes(&cluster, 2, CRITICAL).await;
-        assert_eq!(rejection(&cluster, 2, to(0, "a")).await, Some(2));
-        assert_eq!(cluster.calls("report-disk"), 0);
     });
 }

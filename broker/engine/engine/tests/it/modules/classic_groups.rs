@@ -1,15 +1,13 @@
 //! Assignor modules for groups of Kafka's classic protocol. The coordinator's own tests have the rules.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{ClassicJoin, ClassicProtocol, Engine, GroupState, KafkaCaller};
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{put, start_cluster};
-use levada_harness::{Cluster, create, eventually, me, pass, simulate};
-use levada_model::{FEATURE_LEVEL, Feature, MemberId, Principal};
+use levada_harness::{Cluster, create, eventually, me, simulate};
+use levada_model::{MemberId, Principal};
 use serde_json::json;
 
 use super::assigning::group;
@@ -49,12 +47,9 @@ async fn state(engine: &Engine) -> GroupState {
 }
 
 #[test]
-fn a_module_assigns_once_all_nodes_know_how_and_only_its_new_version_starts_a_rebalance() {
+fn a_module_assigns_at_any_node_and_its_new_version_starts_a_rebalance() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::ClassicAssignors.level() - 1));
-        let shared = Arc::clone(&level);
-        let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { shared.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
+        let cluster = Cluster::start_with(3, |_, options| {
             options.modules = Some(Arc::new(HostHandle::simulated()));
         });
         let cluster = cluster.await;
@@ -63,19 +58,7 @@ fn a_module_assigns_once_all_nodes_know_how_and_only_its_new_version_starts_a_re
         create(&engine, "t", 1, &[]).await;
         assert_eq!(set_assignor(&engine, "module:m").await, None, "the group has no members yet");
         let (member, assignment) = rebalance(&engine, &me(), None, "range").await;
-        assert_eq!(assignment, OF_LEADER);
-        let warning = set_assignor(&engine, "module:m").await.expect("a warning");
-        assert!(warning.starts_with("the assignor module:m is not used: node 1 runs an older version"), "{warning}");
-
-        level.store(FEATURE_LEVEL, Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        cluster.in_sync().await;
-        pass(Duration::from_secs(20)).await;
-        let described = engine.describe_group(&me(), &group()).await.expect("it exists");
-        assert_eq!(described.state, GroupState::Stable);
-        assert!(described.fallback.expect("the leader has assigned").reason.contains("upgrade"));
-
+        assert_eq!(assignment, OF_MODULE);
         let mut member = Some(member);
         for (document, expected) in [(json!({ "rev": 2 }), OF_MODULE), (json!({ "traps": true }), OF_LEADER)] {
             put(&engine, "m", module(&["assignor"], document)).await;

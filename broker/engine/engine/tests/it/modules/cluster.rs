@@ -2,7 +2,6 @@
 
 use std::assert_matches;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +18,7 @@ use levada_harness::{
 };
 use levada_log::{NewBatch, Storage};
 use levada_model::limits::CONSUMER_OFFSETS_PARTITIONS;
-use levada_model::{FEATURE_LEVEL, Feature, GroupName, NodeId, Offset, OlderNode, ProducerEpoch, ProducerId, Sequence};
+use levada_model::{FEATURE_LEVEL, GroupName, Offset, ProducerEpoch, ProducerId, Sequence};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -64,29 +63,6 @@ fn a_module_works_at_every_node_right_after_its_upload() {
             let stats = cluster.node(node).processors.module_stats(&me(), &of("m")).await.expect("statistics");
             assert_eq!(stats.calls, 16, "two requests with two calls at each node");
         }
-    });
-}
-
-#[test]
-fn a_stateful_module_is_accepted_only_when_all_nodes_know_its_world() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::StatefulModules.level() - 1));
-        let own_level = level.clone();
-        let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { own_level.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
-            options.modules = Some(Arc::new(HostHandle::default()));
-        });
-        let cluster = cluster.await;
-        let both = module(&["transform", "stateful"], json!({}));
-        let refused = cluster.node(2).put_module(&me(), &named("m"), both.clone(), false).await;
-        assert_matches!(refused, Err(ModuleError::OlderNode(OlderNode { node: NodeId(1), .. })));
-        assert_eq!(file_count(&cluster, 2), 0);
-        assert_eq!(put(&cluster.node(2), "m", module(&["transform"], json!({}))).await.version, 1);
-
-        level.store(FEATURE_LEVEL, Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        assert_eq!(put(&cluster.node(1), "m", both).await.version, 2);
     });
 }
 
@@ -322,37 +298,17 @@ fn every_node_knows_of_kafka_producers_of_the_assignor_of_a_group_and_of_a_delet
 }
 
 #[test]
-fn the_new_contract_the_assignor_of_a_group_and_the_deletion_of_a_version_wait_for_all_nodes() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level = Feature::ModuleRecords.level() - u32::from(node == 1);
-            options.modules = Some(Arc::new(HostHandle::default()));
-        });
-        let cluster = cluster.await;
-        let engine = cluster.node(2);
-        for rev in [1, 2] {
-            put(&engine, "m", module(&["assignor"], json!({ "rev": rev }))).await;
-        }
-        let newer = module(&["assignor"], json!({ "imports_records": true }));
-        let uploaded = engine.put_module(&me(), &named("m"), newer, false).await;
-        assert_matches!(uploaded, Err(ModuleError::OlderNode(_)));
-        let deleted = engine.delete_module_version(&me(), &named("m"), 1).await;
-        assert_matches!(deleted, Err(ModuleError::OlderNode(_)));
-        let set = engine.set_group_assignor(&me(), &group(), Some("module:m"), false).await;
-        assert!(format!("{set:?}").contains("OlderNode"), "{set:?}");
-    });
-}
-
-#[test]
 fn a_module_that_imports_types_waits_for_all_nodes() {
     simulate(1, async {
         let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level = Feature::TypeImports.level() - u32::from(node == 1);
+            options.cluster.feature_level = FEATURE_LEVEL - u32::from(node == 1);
             options.modules = Some(Arc::new(HostHandle::default()));
         });
         let cluster = cluster.await;
         let newer = module(&["assignor"], json!({ "imports_types": true }));
         let uploaded = cluster.node(2).put_module(&me(), &named("m"), newer, false).await;
         assert_matches!(uploaded, Err(ModuleError::OlderNode(_)));
+        let plain = module(&["assignor"], json!({}));
+        cluster.node(2).put_module(&me(), &named("m"), plain, false).await.expect("the older node can load it");
     });
 }

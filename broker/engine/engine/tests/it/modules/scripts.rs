@@ -1,15 +1,13 @@
 //! Scripts and their stored interpreters. Not here: JavaScript, which the tests of the program run.
 
 use std::assert_matches;
-use std::sync::Arc;
 
 use levada_engine::{Engine, ModuleError, PutModule};
 use levada_extension::ModuleWorld;
 use levada_fake_host::HostHandle;
 use levada_harness::modules::{engine, named, open, start_cluster};
-use levada_harness::{Bench, Cluster, create, me, name, record, request, simulate};
+use levada_harness::{Bench, create, me, name, record, request, simulate};
 use levada_metadata::ModuleImage;
-use levada_model::Feature;
 use levada_processors::DryRun;
 use serde_json::json;
 
@@ -103,19 +101,5 @@ fn each_node_runs_a_script_after_the_node_of_its_upload_has_stopped() {
             assert!(accepts(&node, "x").await && !accepts(&node, "reject").await);
             assert_eq!(node.module_wasm(&me(), &named("s"), 1).await.expect("its text"), TEXT);
         }
-    });
-}
-
-#[test]
-fn a_script_is_rejected_while_a_node_is_older() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            options.modules = Some(Arc::new(HostHandle::default()));
-            if node == 1 {
-                options.cluster.feature_level = Feature::Scripts.level() - 1;
-            }
-        });
-        let refused = cluster.await.node(2).put_script(&me(), &named("s"), TEXT, true).await;
-        assert_matches!(refused, Err(ModuleError::OlderNode(_)));
     });
 }

@@ -1,7 +1,6 @@
 //! Trials of versions: validators, filters, and how a trial begins and ends.
 
 use std::assert_matches;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -12,10 +11,10 @@ use levada_engine::{
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{engine, named, of, open, put, start_cluster};
 use levada_harness::{
-    Bench, Cluster, START, all, create, eventually, me, name, p, pass, produce, read_from, record, request, set,
-    simulate, until, values,
+    Bench, START, all, create, eventually, me, name, p, pass, produce, read_from, record, request, set, simulate,
+    until, values,
 };
-use levada_model::{FEATURE_LEVEL, Feature, Sequence, Timestamp};
+use levada_model::{Sequence, Timestamp};
 use serde_json::{Value, json};
 
 use crate::retries::batch;
@@ -219,23 +218,5 @@ fn failures_at_all_nodes_cause_one_rollback_which_a_restarted_node_has_too() {
         cluster.stop(2).await;
         cluster.restart(2).await;
         assert_eq!(state(&cluster.node(2)).await, before);
-    });
-}
-
-#[test]
-fn trials_and_time_limits_wait_for_the_upgrade_of_all_nodes() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.modules = Some(Arc::new(HostHandle::simulated()));
-            options.cluster.feature_level = if node == 1 { Feature::Trials.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        let engine = cluster.node(2);
-        upload(&engine, &["transform"], json!({})).await;
-        let refused = try_version(&engine, upload(&engine, &["transform"], json!({ "n": 2 })).await).await;
-        assert_matches!(refused, Err(ModuleError::OlderNode(_)));
-        assert_eq!(state(&engine).await, (1, None));
-        let refused = engine.limit_module(&me(), &named("m"), Some(300), None).await;
-        assert_matches!(refused, Err(ModuleError::OlderNode(_)));
     });
 }

@@ -9,7 +9,7 @@ use levada_coordinator::{
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
-use levada_model::{Feature, GroupName, MemberId, Operation, Principal, Resource, TopicName};
+use levada_model::{GroupName, MemberId, Operation, Principal, Resource, TopicName};
 
 use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
 use crate::pattern::{PatternError, select_by_pattern};
@@ -25,16 +25,9 @@ impl GroupCoordinator {
         let response = self.request_with_token(&group, &member, |machine, now, _, token| {
             machine.classic_join(now, &group, ClassicJoin { token, ..join })
         });
-        let ClassicResult::Join(mut joined) = response.await? else { unreachable!("the token belongs to a join") };
-        match &mut joined {
-            // Older nodes conclude from an empty list that the leader skips the assignment.
-            Ok(joined) if joined.skip_assignment && !self.knows_skip_assignment() => {
-                joined.members.clear();
-            }
-            Ok(joined) if joined.leader == joined.member_id && !joined.skip_assignment => {
-                self.context().counters.group_rebalances.add(1);
-            }
-            _ => {}
+        let ClassicResult::Join(joined) = response.await? else { unreachable!("the token belongs to a join") };
+        if joined.as_ref().is_ok_and(|joined| joined.leader == joined.member_id && !joined.skip_assignment) {
+            self.context().counters.group_rebalances.add(1);
         }
         Ok(joined)
     }
@@ -123,10 +116,6 @@ impl GroupCoordinator {
     ) -> Result<Vec<bool>, GroupError> {
         let deleted = self.step(|machine, now, _| machine.delete_offsets(now, &group, &partitions)).await?;
         deleted.map_err(|error| delete_error(&group, &error))
-    }
-
-    fn knows_skip_assignment(&self) -> bool {
-        self.context().metadata.image().nodes.has(Feature::SkippedAssignments)
     }
 
     /// The topics that match and that `who` may read, without the broker's own. Only a node that has allowed everything

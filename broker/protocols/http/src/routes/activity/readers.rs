@@ -7,7 +7,7 @@ use futures_util::future::join;
 use levada_api::{Reader, ReaderKind, ReaderList};
 use levada_engine::GroupActivity;
 use levada_model::limits::READERS_LISTED_MAX;
-use levada_model::{Feature, GroupName, Operation, Principal, Resource, TopicName, ordered};
+use levada_model::{GroupName, Operation, Principal, Resource, TopicName, ordered};
 use levada_processors::ProcessorInfo;
 use tokio::time::timeout;
 
@@ -36,8 +36,7 @@ pub(super) async fn list(
     params.finish()?;
     backend.engine.authorize_activity(&who).map_err(|error| denied(&error))?;
     let call = ReadStreams(topic.clone());
-    let (groups, answers) =
-        join(backend.engine.group_activity(topic.as_ref()), ask_others(&backend, &call, Feature::NodeReports)).await;
+    let (groups, answers) = join(backend.engine.group_activity(topic.as_ref()), ask_others(&backend, &call)).await;
     let (mut streams, mut omitted) = call.answer(&state, &backend);
     let mut missing_nodes = Vec::new();
     for (node, answer) in answers {

@@ -9,7 +9,7 @@ use futures_util::future::join;
 use levada_api::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, ProcessorState, Sample, TopicSample};
 use levada_engine::{Activity, Engine, GroupActivity};
 use levada_model::limits::{SAMPLE_ENTRIES_MAX, SAMPLE_INTERVAL_MS};
-use levada_model::{CollectTree, Feature, ProcessorName, Vital, ordered};
+use levada_model::{CollectTree, ProcessorName, Vital, ordered};
 use levada_processors::ProcessorProgress;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
@@ -42,9 +42,7 @@ pub(crate) async fn take_samples(state: AppState) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let (now, others) =
-            join(Snapshot::take(backend, &before.processors), ask_others(backend, &ReadSample, Feature::NodeReports))
-                .await;
+        let (now, others) = join(Snapshot::take(backend, &before.processors), ask_others(backend, &ReadSample)).await;
         let mut sample = sample(&state, &backend.engine, &before, &now);
         let own =
             OwnSample { interval_ms: sample.interval_ms, broker: sample.broker.clone(), topics: sample.topics.clone() };

@@ -18,8 +18,8 @@ use levada_engine::{
     StorePlanner,
 };
 use levada_inlets::{OpenInlet, RequestField};
+use levada_model::Record;
 use levada_model::dead_letter::{InletOrigin, RefusedOrigin, RefusedRecord, count_header, part_key};
-use levada_model::{Feature, Record};
 use levada_threads::{CpuWork, boxed, run_for};
 use sha2::{Digest, Sha256};
 
@@ -67,14 +67,7 @@ impl Storing<'_> {
             return Ok(());
         }
         self.check_quota()?;
-        let is_unread = values.unreadable.records.len() == total && self.has_origins();
-        if !self.has_origins()
-            && contents.whole.body.is_empty()
-            && let Some(problem) = values.unreadable.problems.first()
-        {
-            // Without its head, the dead letter would have nothing of the request.
-            return Err(problem.clone());
-        }
+        let is_unread = values.unreadable.records.len() == total;
         if is_unread {
             contents.values.unreadable.records.truncate(1);
             contents.values.unreadable.problems.truncate(1);
@@ -123,10 +116,6 @@ impl Storing<'_> {
 
     fn has_value_ids(&self) -> bool {
         matches!(self.inlet.settings.id, RequestField::Value(_))
-    }
-
-    fn has_origins(&self) -> bool {
-        self.node.image().nodes.has(Feature::InletLetters)
     }
 }
 
@@ -197,7 +186,7 @@ impl Planner<'_> {
     /// The dead letters, with what a redrive needs.
     fn letters(&self, invalid: &[InvalidRecord]) -> Vec<RefusedRecord> {
         let mut letters: Vec<_> = invalid.iter().map(|record| letter_of(record, None)).collect();
-        if !letters.is_empty() && self.storing.has_origins() {
+        if !letters.is_empty() {
             self.add_origins(&mut letters);
         }
         if let Some(redriven) = self.storing.redriven {

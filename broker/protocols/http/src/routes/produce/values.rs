@@ -18,7 +18,7 @@ use http::request::Parts;
 use levada_api::media::JSON;
 use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
 use levada_engine::{Acks, ProduceError, ProduceRequest};
-use levada_model::{Feature, Operation, Resource};
+use levada_model::{Operation, Resource};
 
 use super::Target;
 use super::encoding::EncodingParams;
@@ -138,8 +138,7 @@ pub(super) async fn produce_values(
         reader.set_fault(fault);
         let mut values = reader.read(&target, body, state.parsing(), on_error, once).await?;
         authorize_empty(&target, &values)?;
-        let has_heads = state.backend()?.processors.engine().image().nodes.has(Feature::InletLetters);
-        let head = (values.is_whole_body && has_heads).then(|| head_of(&parts, is_encoded));
+        let head = values.is_whole_body.then(|| head_of(&parts, is_encoded));
         let stored = Box::pin(store_portions(&target, &mut values, acks, head)).await;
         return Ok(response::with_invalid(stored, on_error, request_info, values.notes));
     }

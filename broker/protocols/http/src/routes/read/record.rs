@@ -103,11 +103,10 @@ pub(super) async fn read_record(
 /// the request fails with 503 and the node continues to build the index.
 ///
 /// If the answer may be wrong, the response has the header `Levada-Omissions`, even when the key has no record. There
-/// are three causes:
+/// are two causes:
 ///
 /// - A processor or query writes to the topic, and its result is missing records.
 /// - The key occurs in more than one partition.
-/// - The topic is a table, and the default retention has deleted some of its rows.
 #[utoipa::path(get, path = "/v1/topics/{topic}/lookup", operation_id = "find_record", tag = "Read",
     params(
         ("key" = Option<String>, Query, description = "The key as text"),

@@ -1,12 +1,8 @@
 //! What a request says around its values, such as who has sent them, becomes headers.
 
-use std::sync::Arc;
-
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use levada_model::Feature;
 
 use super::*;
-use crate::contract::Contract;
 use crate::produce::{assert_says, column};
 
 #[tokio::test]
@@ -54,25 +50,4 @@ async fn the_presets_keep_their_context_in_headers_beside_the_options_of_the_use
     let of_batch = json!([["context", r#"{"app":"till"}"#], ["sentAt", "now"]]);
     let of_shop = json!([["x-shopify-shop-domain", "a.example"], ["x-own", "1"]]);
     assert_eq!(column(&harness, "t", "headers").await, json!([of_batch, [], of_shop]));
-}
-
-#[tokio::test]
-async fn a_document_that_an_older_node_cannot_use_waits_for_the_upgrade() {
-    let mut older = Harness::start_with(
-        Arc::new(Contract::load()),
-        |_| {},
-        |mut options| {
-            options.cluster.feature_level = Feature::InletContext.level() - 1;
-            Ok(options)
-        },
-    )
-    .await;
-    older.node.opened().await.expect("the engine opens");
-    for document in [
-        json!({ "preset": "svix", "secret": SECRET }),
-        json!({ "batch_pointer": "/batch", "options": { "keep_members": "/context" } }),
-    ] {
-        assert_eq!(put(&older, "a", document).await.code(), "upgrade-pending");
-    }
-    put(&older, "a", json!({ "preset": "segment", "secret": SECRET })).await.expect(201);
 }

@@ -1,11 +1,6 @@
 //! The dead letters of inlets in a redrive.
 
-use std::sync::Arc;
-
-use levada_model::Feature;
-
 use super::*;
-use crate::contract::Contract;
 use crate::produce::{column, count, topic};
 use crate::redrive::{outcomes, redrive};
 use crate::secured::Secured;
@@ -37,26 +32,6 @@ async fn a_whole_request_passes_through_the_present_document_and_keeps_its_id() 
     assert_eq!((outcomes(&report), &report["results"][0]["inlet"]), (vec!["sent", "sent-already"], &json!("a")));
     assert_eq!(counts(deliver_signed(&harness, "a", SECRET, "redriven", body).await), [0, 2, 0]);
     assert_eq!(column(&harness, "t", "value").await, json!([1, 2, 1, 2]));
-}
-
-#[tokio::test]
-async fn a_letter_from_before_an_upgrade_returns_as_it_is() {
-    let mut older = Harness::start_with(
-        Arc::new(Contract::load()),
-        |_| {},
-        |mut options| {
-            options.cluster.feature_level = Feature::InletLetters.level() - 1;
-            Ok(options)
-        },
-    )
-    .await;
-    older.node.opened().await.expect("the engine opens");
-    older.topic("t").await;
-    put(&older, "a", alerts_at("/alert")).await.expect(201);
-    deliver_signed(&older, "a", SECRET, "1", r#"{"alerts":[1]}"#).await.expect(200);
-    let harness = older.restart(|_| {}).await;
-    assert_eq!(outcomes(&send_back(&harness, json!({})).await), ["sent"]);
-    assert_eq!(column(&harness, "t", "value").await, json!([{ "alerts": [1] }]));
 }
 
 #[tokio::test]

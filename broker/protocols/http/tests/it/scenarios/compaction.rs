@@ -25,6 +25,16 @@ pub(crate) async fn run(harness: &Harness) {
     let refused = harness.json(Method::PATCH, "/v1/topics/not-compacted", &policy).await.expect(409);
     assert_eq!(refused.code(), "keyless-records");
     assert_eq!(refused.json()["errors"][0]["pointer"], "/config/cleanup.policy");
+
+    let resize = async |body| harness.json(Method::PATCH, "/v1/topics/compacted", &body).await;
+    resize(json!({ "partitions": 3 })).await.expect(200);
+    let row = json!({ "records": [{ "key": "a", "value": 1 }] });
+    harness.json(Method::POST, "/v1/topics/compacted/records", &row).await.expect(200);
+    for count in [2, 4] {
+        assert_eq!(resize(json!({ "partitions": count })).await.expect(409).code(), "keys-would-move");
+    }
+    resize(json!({ "partitions": 3 })).await.expect(200);
+    assert_eq!(resize(json!({ "partitions": 4, "accept_loss": true })).await.expect(200).json()["partition_count"], 4);
 }
 
 fn empty_result(partition: u32) -> serde_json::Value {

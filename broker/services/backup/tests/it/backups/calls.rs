@@ -32,6 +32,14 @@ fn the_default_store_stays_untouched_until_a_topic_needs_it() {
         alter(&node, "t", &[("remote.storage.enable", json!(true))]).await;
         eventually("a backup is made", async || node.backup_service.backup_age().is_some()).await;
         assert_eq!((state(&site).await, node.backup_service.store_state()), (StoreState::Ok, StoreState::Ok));
+
+        // Only a backup on request copies the other topics to the same disk.
+        create(&node, "u", 1, &[]).await;
+        pass(10 * SECOND).await;
+        let untiered = async || node.backup_service.describe_store(&me()).await.unwrap().topics_without_tier;
+        assert_eq!(untiered().await, [name("u")]);
+        node.backup_service.back_up(&me(), None).await.expect("a backup");
+        assert_eq!(untiered().await, []);
     });
 }
 

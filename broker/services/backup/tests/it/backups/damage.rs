@@ -6,8 +6,7 @@ use std::assert_matches;
 use levada_backup::{BadObject, ObjectKind, StoreDescription, Verified, VerifyOptions};
 use levada_engine::{ColdReadError, FetchError, TransactionOutcome};
 use levada_fake_host::module;
-use levada_harness::simulate;
-use levada_model::{Feature, ModuleName};
+use levada_model::ModuleName;
 use levada_soak::quick_or_full;
 
 use super::*;
@@ -374,28 +373,6 @@ fn a_repair_does_not_replace_good_objects_of_a_compacted_topic_with_a_damaged_lo
         site.bucket.remove(&missing);
         assert_eq!(still_bad(verify(&node, REPAIR).await), [missing]);
         assert_eq!(all(&restore_rest(&site).await.0.node(1), "c", 0, 0).await[..3], numbered(0..3));
-    });
-}
-
-#[test]
-fn beside_older_nodes_a_node_keeps_its_findings_to_itself_and_repairs_from_its_own_disk() {
-    simulate(1, async {
-        let site = Site::start_with(3, |node, options| {
-            options.cluster.feature_level =
-                if node == 3 { Feature::StoreHealth.level() } else { Feature::StoreHealth.level() - 1 };
-        });
-        let site = site.await;
-        let node = site.node(3);
-        create(&node, "t", 1, &[("replication.factor", json!(3))]).await;
-        write(&node, "t", 0..5).await;
-        site.back_up().await;
-        let path = objects_of(&site, "t", ".batches").remove(0);
-        site.bucket.remove(&path);
-        assert_eq!(still_bad(verify(&node, COMPARE).await), [path.as_str()]);
-        assert_eq!(describe(&node).await.state, StoreState::Damaged);
-        assert!(node.image().store.as_ref().expect("a store").health.is_empty());
-        assert_eq!(paths_of(&verify(&node, REPAIR).await.repaired), [path]);
-        assert_eq!(describe(&node).await.state, StoreState::Ok);
     });
 }
 

@@ -1,8 +1,6 @@
 //! The restore of one topic into the running cluster.
 
 use std::assert_matches;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::future::join;
 use levada_access::{AccessChange, AuditEntry, Grant, Pattern, Subject};
@@ -11,8 +9,7 @@ use levada_backup::{RestoreTopic, RestoreTopicError, VerifyOptions};
 use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
 use levada_fake_host::module;
 use levada_harness::processors::{called, spec};
-use levada_harness::simulate;
-use levada_model::{Feature, ModuleName, Operation, ResourceKind, Sequence, Timestamp};
+use levada_model::{ModuleName, Operation, ResourceKind, Sequence, Timestamp};
 use levada_processors::{ProcessorSpec, SourceSpec};
 use levada_soak::quick_or_full;
 
@@ -522,28 +519,5 @@ fn a_restore_needs_its_permissions_and_space_and_is_audited() {
         site.disk(1).set_free_bytes(1_000);
         pass(10 * SECOND).await;
         assert_fails(try_restore(&node, wanted("t", "other")).await, "is almost full");
-    });
-}
-
-#[test]
-fn a_restore_waits_for_the_last_upgrade_and_then_takes_a_backup_from_before_it() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(8));
-        let shared = level.clone();
-        let site =
-            Site::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed)).await;
-        back_up_three_objects(&site, "delete").await;
-        level.store(Feature::TopicRestore.level(), Ordering::Relaxed);
-        for node in 1..=3 {
-            assert_fails(
-                try_restore(&site.node(1), wanted("t", "new")).await,
-                &format!("node {node} runs an older version"),
-            );
-            site.stop(node).await;
-            site.restart(node).await;
-            site.in_sync().await;
-        }
-        restore_as(&site.node(1), "t", "new").await;
-        assert_eq!(all(&site.node(2), "new", 0, 0).await, numbered(0..30));
     });
 }

@@ -1,14 +1,11 @@
 //! A table without failures: when it commits, and how it follows its topic.
 
 use std::assert_matches;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_engine::TransactionOutcome;
-use levada_harness::simulate;
 use levada_model::limits::TABLES_MEMORY_BYTES;
-use levada_model::{Feature, Offset, Operation, Principal, ResourceKind, Timestamp};
+use levada_model::{Offset, Operation, Principal, ResourceKind, Timestamp};
 use levada_object_store::Call;
 use levada_tables::CatalogError;
 
@@ -132,32 +129,6 @@ fn a_table_follows_its_schema_and_partitions_and_begins_again_when_it_is_turned_
         alter(&node, None, &[("iceberg.enable", json!(true))]).await;
         assert_eq!(numbers(&site, &node).await, [2, 3]);
         assert_eq!(status(&node).await.skipped, 0);
-    });
-}
-
-#[test]
-fn new_manifests_and_forms_of_a_schema_wait_until_all_nodes_know_them() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::TableColumnForms.level() - 1));
-        let shared = level.clone();
-        let site =
-            Site::start_with(1, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed));
-        let site = site.await;
-        create_table(&site.node(1), 1, &[]).await;
-        let with_enum = [("iceberg.schema", json!({ "properties": { "n": { "enum": [0, 1] } } }))];
-        for (n, is_upgraded) in [(0, false), (1, true)] {
-            let node = site.node(1);
-            let error = try_alter(&node, "t", &with_enum).await.err().map(|error| error.to_string());
-            assert_eq!(error.map(|error| error.contains("upgrade all nodes")), (!is_upgraded).then_some(true));
-            write(&node, 0, [n]).await;
-            assert_eq!(numbers(&site, &node).await, (0..=n).collect::<Vec<_>>());
-            let mut files = paths(&site, ".avro").into_iter().filter_map(|path| site.bucket.object(&path));
-            assert_eq!(files.any(|file| String::from_utf8_lossy(&file).contains("column_sizes")), is_upgraded);
-            drop(node);
-            level.store(Feature::TableColumnForms.level(), Ordering::Relaxed);
-            site.kill(1);
-            site.restart(1).await;
-        }
     });
 }
 

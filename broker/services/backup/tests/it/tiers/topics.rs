@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_engine::{CreateTopic, EngineOptions, TopicError};
 use levada_harness::{eventually, pass, simulate};
-use levada_model::{Feature, Offset};
+use levada_model::Offset;
 use levada_object_store::{Call, SimStore};
 use serde_json::{Value, json};
 
@@ -119,41 +119,6 @@ fn a_controller_without_the_url_does_not_put_the_store_of_a_cluster_into_its_dir
         assert_eq!(own.paths(), [""; 0]);
         let error = site.node(1).backup_service.back_up(&me(), None).await.expect_err("it has no URL").to_string();
         assert!(error.contains("node 1 has no --store-url"), "{error}");
-    });
-}
-
-#[test]
-fn nothing_uses_the_store_until_the_last_node_is_upgraded() {
-    set_backup_options(levada_backup::BackupOptions { backup_interval: 5 * SECOND, backup_keep: NEVER });
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::ObjectStore.level() - 1));
-        let shared = level.clone();
-        let site = Site::start_with(3, move |node, options| {
-            options.cluster.feature_level =
-                if node == 1 { shared.load(Ordering::Relaxed) } else { Feature::ObjectStore.level() };
-        });
-        let site = site.await;
-        let older = "node 1 runs an older version, which does not know object storage";
-        let node = site.node(2);
-        create(&node, "t", 1, &[(TIER, json!("false")), ("local.retention.ms", json!("1000"))]).await;
-        create(&node, "u", 1, &[]).await;
-        assert!(!has_tier(&node, "u"));
-        for setting in [(TIER, json!(true)), (TIER, json!(false)), (TABLE, json!(true))] {
-            assert_store_required(try_create(&node, "v", std::slice::from_ref(&setting)).await, older);
-            assert_store_required(try_alter(&node, "t", &[setting]).await, older);
-        }
-        site.kill(1);
-        site.in_sync().await;
-        pass(10 * SECOND).await;
-        let error = node.backup_service.back_up(&me(), None).await.expect_err("a dead node counts").to_string();
-        assert!(error.contains(older), "{error}");
-        assert_eq!((site.bucket.paths(), site.calls("upload-to"), node.image().store.is_none()), (vec![], 0, true));
-
-        level.store(Feature::ObjectStore.level(), Ordering::Relaxed);
-        site.restart(1).await;
-        eventually("backups begin", async || node.backup_service.backup_age().is_some()).await;
-        create(&node, "v", 1, &[]).await;
-        assert!(has_tier(&node, "v") && !has_tier(&node, "u"));
     });
 }
 

@@ -141,8 +141,6 @@ impl State {
             false => Box::new(Operator::new(self.operator_plan.options, self.merges)),
         });
         operator.set_plan_rows_max(rows_max);
-        // The operator has no change log that an older node could read.
-        operator.allow_entries();
         operator.skip_exceptions(tally.trace.is_none());
         // A module that sets its timers by its own clock must see the time of the history.
         if input == OperatorInput::Event {

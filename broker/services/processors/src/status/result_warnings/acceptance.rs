@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use levada_engine::EngineHandle;
 use levada_extension::TopicPartition;
 use levada_metadata::{AcceptedOfProcessor, AcceptedWarnings, Image, Occurrence};
 use levada_model::{CollectTree, PartitionIndex, ProcessorName, TopicName, Warning, WarningCode};
@@ -13,12 +12,10 @@ use crate::definition::Definition;
 use crate::error::ProcessorError;
 use crate::registry::processors::Processors;
 use crate::status::double_counts::unclean_elections;
-use crate::status::lost_rows::{lost_rows, raised_starts};
 use crate::steps::findings::Findings;
 
 /// The acceptances that count for the readers of one result: its own, and those of its sources.
 pub(super) struct Acceptances<'a> {
-    engine: &'a EngineHandle,
     image: &'a Image,
     /// The acceptances, each with the processors whose rows reach the readers only through the result that has it.
     all: Vec<(&'a AcceptedWarnings, BTreeSet<&'a ProcessorName>)>,
@@ -36,7 +33,6 @@ impl Processors {
     ) -> Result<AcceptedWarnings, ProcessorError> {
         let all = leading_to(image, image.writers_of(topic));
         let mut accepted = AcceptedWarnings::default();
-        accepted.log_starts.extend(self.engine.topic(topic).iter().flat_map(|topic| raised_starts(topic)));
         for source in sources_of(&all) {
             accepted.of_topics.extend(image.flaws_of(source).map(|flaw| (source.clone(), flaw.code())));
         }
@@ -73,7 +69,7 @@ impl Processors {
         }
         for Warning { code, .. } in events {
             if code.can_be_accepted() {
-                accepted.events.insert(code, event_number(&self.engine, image, definition, code));
+                accepted.events.insert(code, event_number(image, definition, code));
             }
         }
         Ok(accepted)
@@ -82,7 +78,7 @@ impl Processors {
 
 impl<'a> Acceptances<'a> {
     /// `all` are the processors that lead to the result in `topic`.
-    pub(super) fn new(engine: &'a EngineHandle, image: &'a Image, topic: &'a TopicName, all: &'a [Definition]) -> Self {
+    pub(super) fn new(image: &'a Image, topic: &'a TopicName, all: &'a [Definition]) -> Self {
         let mut topics = sources_of(all);
         topics.insert(topic);
         let accepted = topics.into_iter().filter_map(|through| {
@@ -90,7 +86,7 @@ impl<'a> Acceptances<'a> {
             let others = writers_around(image, topic, through);
             Some((accepted, all.iter().map(|writer| &writer.name).filter(|name| !others.contains(name)).collect_tree()))
         });
-        Self { engine, image, all: accepted.collect() }
+        Self { image, all: accepted.collect() }
     }
 
     /// The sum of a processor's findings that nobody has accepted.
@@ -111,7 +107,7 @@ impl<'a> Acceptances<'a> {
     /// Whether an acceptance covers a warning that follows from the metadata of a processor.
     pub(super) fn covers_event(&self, writer: &Definition, code: WarningCode) -> bool {
         let mut numbers = self.of_processor(writer).filter_map(|accepted| accepted.events.get(&code));
-        numbers.any(|number| *number == event_number(self.engine, self.image, writer, code))
+        numbers.any(|number| *number == event_number(self.image, writer, code))
     }
 
     /// Whether an acceptance covers a warning of a materialized view's version.
@@ -166,7 +162,7 @@ fn view_occurrence(warning: &Warning) -> Occurrence {
 
 /// A number that changes when the cause of such a warning occurs again. It stays 0 for a cause at the start of the
 /// processor, which only a reset repeats.
-fn event_number(engine: &EngineHandle, image: &Image, writer: &Definition, code: WarningCode) -> u64 {
+fn event_number(image: &Image, writer: &Definition, code: WarningCode) -> u64 {
     let spec = &writer.image.spec;
     match code {
         WarningCode::UncleanElection => unclean_elections(image, &writer.name),
@@ -177,12 +173,6 @@ fn event_number(engine: &EngineHandle, image: &Image, writer: &Definition, code:
         WarningCode::Redriven => {
             let ends = spec.sources.iter().flat_map(|source| image.repeated_ends(&source.topic));
             ends.map(|(_, end)| end.0).sum()
-        }
-        // Unlike other processors, a view loses the rows that retention deletes later.
-        WarningCode::DefaultRetention if spec.view().is_some() => {
-            let sources = spec.sources.iter().filter_map(|source| engine.topic(&source.topic));
-            let tables = sources.filter(|topic| lost_rows(engine, topic.name()).is_some());
-            tables.flat_map(|topic| raised_starts(&topic)).map(|(_, start)| start.0).sum()
         }
         WarningCode::SourceChanged => {
             let reads = spec.sql.query.iter().flat_map(|query| &query.reads);

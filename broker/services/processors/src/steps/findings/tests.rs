@@ -34,12 +34,10 @@ fn the_code_decides_whatever_the_words_of_the_cause_are() {
 }
 
 #[test]
-fn below_level_18_only_the_released_fields_are_stored_and_the_code_is_read_from_the_words() {
-    let mut findings = committed(WarningCode::NullValue, NO_TOTAL, at(1, 5), None);
-    findings.forget_codes();
+fn the_code_of_a_finding_from_before_level_18_is_read_from_its_words() {
     let finding = r#"{"count":1,"rule":"recent","example":"offset 0 of t partition 0: bad","last_at":5}"#;
     let json = format!(r#"{{"version":1,"causes":{{"{NO_TOTAL}":{finding}}}}}"#);
-    assert_eq!(serde_json::to_string(&findings).expect("JSON"), json);
+    let mut findings: Findings = serde_json::from_str(&json).expect("findings");
     assert_eq!(findings.of_result().next().expect("a warning").code, WarningCode::NullValue);
     findings.move_to(2);
     assert_eq!(serde_json::to_string(&findings).expect("JSON"), r#"{"version":2,"causes":{},"earlier":{"misread":1}}"#);

@@ -10,7 +10,7 @@ use levada_extension::{JsonMap, JsonPointer, JsonPointerError, MappedValue};
 use levada_metadata::{
     FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, StateLayout,
 };
-use levada_model::{CollectTree, Needs, TopicName};
+use levada_model::{CollectTree, TopicName};
 use levada_sql::{Columns, RowCall, RowChain, RowJoin, RowProgram};
 
 use super::{Branch, ModuleStep, Pipeline, Stage};
@@ -35,11 +35,11 @@ struct Builder {
 }
 
 impl Pipeline {
-    /// Compiles all parts of a document, and returns what their SQL needs.
+    /// Compiles all parts of a document.
     ///
     /// # Errors
     /// A JSON pointer to the first part that is invalid, and why it is.
-    pub(crate) fn check(document: &ProcessorSpec) -> Result<Needs, (String, String)> {
+    pub(crate) fn check(document: &ProcessorSpec) -> Result<(), (String, String)> {
         Self::compile_all(document).map_err(|error| (error.pointer, error.detail))
     }
 
@@ -87,26 +87,14 @@ impl Pipeline {
         Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
     }
 
-    fn compile_all(document: &ProcessorSpec) -> Result<Needs, InvalidDocument> {
-        let mut needs = Needs::default();
+    fn compile_all(document: &ProcessorSpec) -> Result<(), InvalidDocument> {
         for source in &document.sources {
-            needs.merge(Self::new(document, &source.topic)?.needs());
+            Self::new(document, &source.topic)?;
         }
         if let Some(kind) = kind_of(document) {
-            let operator = kind.compile()?;
-            needs.merge(operator.function.needs());
-            needs.merge(Self::after_operator(document, &operator)?.needs());
+            Self::after_operator(document, &kind.compile()?)?;
         }
-        Ok(needs)
-    }
-
-    fn needs(&self) -> Needs {
-        let of_stages = self.branches.iter().flat_map(|branch| &branch.stages).map(|stage| match stage {
-            Stage::Rows(program) | Stage::Keyed(program, _) => program.needs(),
-            Stage::Call(_, call) => call.needs(),
-            Stage::Scan(_) | Stage::Module(_) | Stage::Changes(_) | Stage::Handover(_) => Needs::default(),
-        });
-        of_stages.collect()
+        Ok(())
     }
 
     /// Builds the pipeline for an operator's results, which have these columns: the later steps and the sink's row.

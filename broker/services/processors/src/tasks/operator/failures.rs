@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use levada_extension::Moment;
 use levada_metadata::Then;
-use levada_model::Feature;
 use levada_streams::{Outcome, WaitingRecord};
 
 use super::OperatorTask;
@@ -36,7 +35,6 @@ impl OperatorTask {
         if self.operator_plan.subtracts()
             && batch.outputs[index].role == RowRole::Row
             && task.gives_up_on(batch.source, first, &rejection)
-            && processors.engine.image().nodes.has(Feature::FailedRows)
         {
             let failed = Arc::new(vec![Output { role: RowRole::Failed, ..batch.outputs[index].clone() }]);
             // Boxed, so that the future of each iteration has no second copy of a fold.

@@ -3,7 +3,7 @@
 
 use levada_engine::refresh_marks;
 use levada_metadata::{Image, StateLayout};
-use levada_model::{Feature, ProcessorName, TopicName, ordered};
+use levada_model::{ProcessorName, TopicName, ordered};
 
 use super::RepartitionTask;
 use crate::document::SourceUse;
@@ -56,17 +56,15 @@ impl RepartitionTask {
     }
 
     /// Call it before each merge, when the copies are at their ends.
-    pub(super) fn note_versions(&mut self, task: &mut Task, processors: &Processors) {
+    pub(super) fn note_versions(&mut self, task: &mut Task) {
         let Some(history) = &mut self.history else { return };
         for source in task.sources.iter().filter(|source| is_versions(source)) {
             let at = (source.topic.name(), source.partition.index());
             history.note_read(HistoryRead::Versions, at, source.position.next, source.partition.removal());
         }
         let Some(until) = history.doubtful_until() else { return };
-        if processors.engine.image().nodes.has(Feature::Removals) {
-            for source in task.sources.iter_mut().filter(|source| is_versions(source)) {
-                source.counts.doubtful_until = Some(until);
-            }
+        for source in task.sources.iter_mut().filter(|source| is_versions(source)) {
+            source.counts.doubtful_until = Some(until);
         }
     }
 }

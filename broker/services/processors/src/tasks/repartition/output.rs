@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use levada_engine::Topic;
 use levada_extension::TopicPartition;
-use levada_model::{Feature, PartitionIndex, Record, Timestamp, TopicName};
+use levada_model::{PartitionIndex, Record, Timestamp, TopicName};
 use levada_streams::TaskClock;
 use tokio::time::Instant;
 
@@ -26,12 +26,12 @@ pub(super) struct QueueOrigin {
     partition: PartitionIndex,
     ahead_ms: i64,
     versions: Vec<StepVersion>,
-    /// Whether the operator needs the index of each item, and all nodes can read it.
+    /// Whether the operator needs the index of each item.
     numbers_items: bool,
 }
 
 impl QueueOrigin {
-    pub(super) fn new(task: &Task, processors: &Processors, batch: &Batch, names_versions: bool) -> Self {
+    pub(super) fn new(task: &Task, batch: &Batch, names_versions: bool) -> Self {
         let source = &task.sources[batch.source];
         let versions = if names_versions {
             let digests = source.pipeline.digests(&batch.versions);
@@ -45,8 +45,7 @@ impl QueueOrigin {
             partition: source.partition.index(),
             ahead_ms: source.ahead_ms(),
             versions,
-            numbers_items: task.plan.spec.stateful().is_some()
-                && processors.engine.image().nodes.has(Feature::ModuleRecords),
+            numbers_items: task.plan.spec.stateful().is_some(),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use levada_model::{CollectTree, Feature, PartitionIndex, Record, Timestamp};
+use levada_model::{CollectTree, PartitionIndex, Record, Timestamp};
 use levada_streams::{HOLD, HOLD_STEP, HoldStart, Release, Unread};
 use tokio::time::Instant;
 
@@ -20,9 +20,9 @@ use crate::tasks::wall_clock::CHECK_INTERVAL;
 const TIME_RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 impl RepartitionTask {
-    /// Begins to hold stream time back, if that is needed and possible.
+    /// Begins to hold stream time back, if that is needed.
     pub(super) async fn begin_hold(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
-        if !self.operator_plan.has_stream_time() || !processors.engine.image().nodes.has(Feature::HeldStreamTime) {
+        if !self.operator_plan.has_stream_time() {
             return Ok(());
         }
         task.refresh_sources().await?;

@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, READ_BYTES_DEFAULT};
-use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, Timestamp, WarningCode, span_text};
-use levada_streams::PendingRows;
+use levada_model::{Offset, PartitionIndex, ProcessorName, Timestamp, WarningCode, span_text};
 use tokio::time::Instant;
 
 use super::RepartitionTask;
@@ -77,8 +76,7 @@ impl RepartitionTask {
         self.clock.note_writers_asked(Instant::now());
         if check.lag.is_none() {
             task.refresh_sources().await?;
-            let knows_pending = processors.engine.image().nodes.has(Feature::PendingRows);
-            let pending = if knows_pending { std::mem::take(&mut writers.pending) } else { PendingRows::default() };
+            let pending = std::mem::take(&mut writers.pending);
             let earliest = writers.earliest.take();
             check.writers = None;
             let ends = self.sources(task).iter().map(|source| source.partition.last_stable_offset()).collect();

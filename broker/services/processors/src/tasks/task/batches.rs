@@ -16,7 +16,7 @@ use levada_access::Owner;
 use levada_engine::{EngineHandle, FetchError, Origins, ProduceRecord, RecordLocation, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
-use levada_model::{CollectTree, Feature, Offset, Principal, Record, RecordPart, Timestamp, WarningCode, limits};
+use levada_model::{CollectTree, Offset, Principal, Record, RecordPart, Timestamp, WarningCode, limits};
 use tokio::time::{Instant, sleep_until};
 
 use super::commit_session::Stored;
@@ -71,7 +71,7 @@ impl Task {
         let Some(SteppedInput { input, judged, versions }) = self.run_steps(&processors.engine, source).await? else {
             return Ok(Break(Iteration::Done));
         };
-        self.sources[source].check_tombstones(&processors.engine);
+        self.sources[source].check_tombstones();
         if self.plan.spec.operator.is_some() {
             let topics = self.plan.spec.sources.iter().map(|source| &source.topic);
             self.sources[source].page_times.follow(&processors.engine.image(), topics);
@@ -213,10 +213,7 @@ impl Task {
         let formats = WrittenFormats::count(&processors.engine, definition, (topic.name(), required), written);
         let storing = self.session.produce(processors, &owner, topic, records, encoding);
         let stored = if state.has_modules() { self.plan.unless_too_slow(storing).await?? } else { storing.await? };
-        if matches!(stored, Stored::All)
-            && !formats.is_empty()
-            && processors.engine.image().nodes.has(Feature::SinkFormats)
-        {
+        if matches!(stored, Stored::All) && !formats.is_empty() {
             self.sources[0].counts.formats.add(&formats);
         }
         Ok(stored)

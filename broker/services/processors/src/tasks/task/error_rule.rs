@@ -4,7 +4,7 @@ use std::{mem, slice};
 
 use levada_engine::{DeadLetterError, Origin, RecordLocation};
 use levada_metadata::Then;
-use levada_model::{Feature, Header, Record, TopicName, WarningCode, dead_letter, limits};
+use levada_model::{Header, Record, TopicName, WarningCode, dead_letter, limits};
 
 use super::Task;
 use crate::document::permissions::source_topics;
@@ -97,7 +97,7 @@ impl Task {
         let mut record = origin.add_to(record);
         let image = processors.engine.image();
         let epoch = image.reset_epoch(&self.plan.definition.name);
-        if epoch > 0 && image.nodes.has(Feature::RedriveFlaws) {
+        if epoch > 0 {
             let value = Some(epoch.to_string().into());
             record.headers.push(Header { name: dead_letter::RESET_EPOCH.to_owned(), value });
         }

@@ -4,8 +4,8 @@ use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_engine::{EngineHandle, PartitionHandle, RecordLocation, Topic};
-use levada_model::{Feature, Offset, Timestamp, WarningCode};
+use levada_engine::{PartitionHandle, RecordLocation, Topic};
+use levada_model::{Offset, Timestamp, WarningCode};
 use levada_streams::ReleasedTime;
 
 use super::bisection::Bisection;
@@ -14,7 +14,7 @@ use super::read_ahead::ReadAhead;
 use crate::document::SourceUse;
 use crate::page_times::PageTimes;
 use crate::registry::processors::Processors;
-use crate::state::positions::{Position, commits_counts};
+use crate::state::positions::Position;
 use crate::state::progress::{Progress, Report};
 use crate::steps::counts::{Counts, within};
 use crate::steps::findings::WarningRule;
@@ -42,7 +42,7 @@ pub(crate) struct Source {
     pub(crate) is_whole: bool,
     /// The page times of all sources of the definition, as of the last batch.
     pub(crate) page_times: PageTimes,
-    /// The end of the source's expired tombstones. The counts have it too, but only from feature level 18 on.
+    /// The end of the source's expired tombstones.
     tombstones_end: Offset,
     pub(super) bisection: Bisection,
     pub(super) ahead: Option<ReadAhead>,
@@ -164,8 +164,8 @@ impl Source {
 
     /// Whether the next commit has its position. A window can fail without a new record, and readers must learn of that
     /// too.
-    pub(super) fn has_changed(&self, engine: &EngineHandle) -> bool {
-        self.has_moved() || ((self.owes_findings || !self.counts.findings.is_empty()) && commits_counts(engine))
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_moved() || self.owes_findings || !self.counts.findings.is_empty()
     }
 
     /// The counts after the next commit.
@@ -223,7 +223,7 @@ impl Source {
 
     /// Call it after a read. Finds tombstones that have expired ahead of the position since the task has read rows of a
     /// table. Tombstones that had expired before its first read delete no row that it has.
-    pub(super) fn check_tombstones(&mut self, engine: &EngineHandle) {
+    pub(super) fn check_tombstones(&mut self) {
         if self.source_use == SourceUse::Records || self.is_copy {
             return;
         }
@@ -234,7 +234,6 @@ impl Source {
         let counts = self.total_counts();
         if counts.records_in > 0 && counts.tombstones_end < Some(end) {
             let last = self.location(Offset(end.0 - 1));
-            // Nodes below feature level 18 tell the consequence by the first word.
             let cause = format!(
                 "lost or more, because tombstones of {} expired before the processor could read them, so deleted rows \
                  may remain: REBUILD a query, or reset a processor",
@@ -245,9 +244,7 @@ impl Source {
             });
         }
         self.tombstones_end = end;
-        if engine.image().nodes.has(Feature::Removals) {
-            self.counts.tombstones_end = Some(end);
-        }
+        self.counts.tombstones_end = Some(end);
     }
 
     fn location(&self, offset: Offset) -> RecordLocation {
@@ -272,7 +269,7 @@ impl Source {
         let mut report = self.progress.lock();
         report.position = Some(self.position);
         report.counts.add(&new);
-        self.owes_findings = !report.counts.findings.is_empty() && !commits_counts(&processors.engine);
+        self.owes_findings = false;
         add_more(&mut report);
     }
 }

@@ -3,7 +3,7 @@
 use levada_engine::{BackupStep, Service as _};
 use levada_harness::processors::parsed;
 use levada_harness::{Cluster, pass, simulate};
-use levada_model::{Feature, limits};
+use levada_model::limits;
 use levada_processors::to_spec;
 use tokio::time::Instant;
 
@@ -15,31 +15,27 @@ const ROUND: Duration = Duration::from_millis(20);
 
 #[test]
 fn a_single_record_passes_a_repartitioned_count_in_three_rounds_of_syncs_for_each_task() {
-    // Without reservations, a task first adds its partitions, and then its group.
-    for (level, wanted) in [(Feature::ReservedParticipants.level(), 6), (Feature::ReservedParticipants.level() - 1, 10)]
-    {
-        simulate(1, async move {
-            let cluster = Cluster::start_with(1, move |_, options| {
-                (options.linger, options.cluster.feature_level) = (ROUND, level);
-            });
-            let cluster = cluster.await;
-            let engine = cluster.node(1);
-            create(&engine, "in", 2, &[("retention.ms", json!(-1))]).await;
-            create(&engine, "out", 1, &[("retention.ms", json!(-1))]).await;
-            put(&engine, ProcessorSpec { commit_interval_ms: 1_000, ..aggregating(by_pointer(count())) }).await;
-            let mut rounds = Vec::new();
-            for count in 1..=3 {
-                pass(Duration::from_secs(10)).await;
-                offsets(&produce(&engine, "in", records("a@1")).await);
-                let stored_at = Instant::now();
-                while rows(&engine).await.len() < count {
-                    pass(Duration::from_millis(1)).await;
-                }
-                rounds.push(stored_at.elapsed().as_millis() / ROUND.as_millis());
-            }
-            assert_eq!(rounds[1..], [wanted; 2], "level {level}");
+    simulate(1, async move {
+        let cluster = Cluster::start_with(1, move |_, options| {
+            options.linger = ROUND;
         });
-    }
+        let cluster = cluster.await;
+        let engine = cluster.node(1);
+        create(&engine, "in", 2, &[("retention.ms", json!(-1))]).await;
+        create(&engine, "out", 1, &[("retention.ms", json!(-1))]).await;
+        put(&engine, ProcessorSpec { commit_interval_ms: 1_000, ..aggregating(by_pointer(count())) }).await;
+        let mut rounds = Vec::new();
+        for count in 1..=3 {
+            pass(Duration::from_secs(10)).await;
+            offsets(&produce(&engine, "in", records("a@1")).await);
+            let stored_at = Instant::now();
+            while rows(&engine).await.len() < count {
+                pass(Duration::from_millis(1)).await;
+            }
+            rounds.push(stored_at.elapsed().as_millis() / ROUND.as_millis());
+        }
+        assert_eq!(rounds[1..], [6; 2]);
+    });
 }
 
 #[test]
@@ -271,25 +267,6 @@ fn a_description_a_waiting_query_and_a_pause_get_deferred_positions_at_once_from
         defer_positions(engine).await;
         pause(engine, true).await;
         assert_eq!(stored_positions(engine).await, [3; 3]);
-    });
-}
-
-#[test]
-fn a_sample_asks_in_the_earlier_form_while_a_node_is_older() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = Feature::DeferredPositions.level() - u32::from(node == 1);
-        });
-        let cluster = cluster.await;
-        let engine = &cluster.node(1);
-        for topic in ["in", "out"] {
-            create(engine, topic, 3, &[("retention.ms", json!(-1))]).await;
-        }
-        cluster.in_sync().await;
-        put(engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![equals("/k", json!("other"))]) }).await;
-        defer_positions(engine).await;
-        let sample = engine.processors.sample().await.expect("all nodes answer");
-        assert_eq!(sample[0].tasks.iter().map(|task| (task.lag, task.records_in)).collect::<Vec<_>>(), [(0, 1); 3]);
     });
 }
 

@@ -1,8 +1,6 @@
 //! A running processor that repartitions holds stream time back, so that sorted input is never late. All in simulated
 //! time.
 
-use std::assert_matches;
-
 use levada_engine::{Idempotence, ProduceRequest};
 use levada_harness::processors::parsed;
 use levada_harness::{Cluster, Node, pass, simulate};
@@ -169,27 +167,6 @@ fn time_that_is_held_when_the_repartition_task_dies_is_released_by_the_next_one(
         send(&engine, 0, "a@2").await;
         catch_up(&engine).await;
         assert_eq!(rows(&engine).await, ["a[0,10)=2"]);
-    });
-}
-
-#[test]
-fn a_cluster_with_an_older_node_gets_no_release_record_and_no_newer_field() {
-    simulate(7, async {
-        let cluster = Cluster::start_with(3, |node, options| options.cluster.feature_level = 2 + u32::from(node > 1));
-        let cluster = cluster.await;
-        let engine = cluster.node(2);
-        for (topic, partitions) in [("in", 2), ("out", 1)] {
-            create(&engine, topic, partitions, &[("retention.ms", json!(-1))]).await;
-        }
-        let spec = aggregating(by_pointer(final_count()));
-        let newer = ProcessorSpec { time_unit: Some(levada_model::TimeUnit::Seconds), ..spec.clone() };
-        let refused = engine.processors.put_processor(&me(), &called(P), newer).await;
-        assert_matches!(&refused, Err(ProcessorError::Document(at)) if at[0].0 == "/timestamp/unit");
-        put(&engine, spec).await;
-        pass(Duration::from_secs(2)).await;
-        process(&engine, in_partition(0, records("a@1 a@11 a@2"))).await;
-        let read: u64 = info(&engine).await.tasks[2..].iter().map(|task| task.position).sum();
-        assert_eq!((read, late(&engine).await), (4, 1), "three records and the marker of their transaction");
     });
 }
 

@@ -7,8 +7,6 @@ use levada_engine::ModuleError;
 use levada_extension::{Events, ModuleCallError, Moment, Reaction, Stateful};
 use levada_fake_host::{stateful_counter, stateful_module};
 use levada_harness::processors::parsed;
-use levada_harness::{Cluster, simulate};
-use levada_model::{Feature, OlderNode};
 use levada_processors::Freshness;
 
 use super::*;
@@ -203,27 +201,4 @@ async fn the_reader_of_an_output_waits_for_its_writer_and_learns_what_it_lacks()
         let omissions = broker.processors.topic_warnings(&me(), &name(topic), Freshness::Latest).await;
         assert!(omissions.len() == 1 && omissions[0].to_string().starts_with(start), "{omissions:?}");
     }
-}
-
-#[test]
-fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
-    simulate(7, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = Feature::StatefulModules.level() - u32::from(node == 1);
-        });
-        let cluster = cluster.await;
-        let engine = cluster.node(2);
-        for topic in ["in", "out", "late"] {
-            create(&engine, topic, 1, &[]).await;
-        }
-        let own = [("name", "n"), ("group_by", "key"), ("timestamp", "record")].map(|(field, word)| {
-            parsed(&json!({"sources": [{"topic": "in", field: word}], "aggregate": {"count": {}}}))
-        });
-        for spec in own.into_iter().chain([plain()]) {
-            let refused = refusal(&engine, P, spec).await;
-            assert_matches!(refused, ProcessorError::OlderNode(OlderNode { node, .. }) if node == cluster.id(1),
-                "{refused}");
-        }
-        put(&engine, parsed(&json!({"aggregate": {"count": {}}}))).await;
-    });
 }

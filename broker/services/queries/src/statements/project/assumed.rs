@@ -9,14 +9,13 @@ use levada_api::{
 };
 use levada_engine::{CreateTopic, NewSchema, PreparedSchemas, TopicError};
 use levada_metadata::{Command, Image, MirrorImage, ProcessorSpec, RegistryChange, RegistrySettings};
-use levada_model::json::read_tree;
+use levada_model::json::{read_tree, to_tree};
 use levada_model::{CollectTree, ModuleRef, Operation, ProcessorName, Resource, Subject, TopicConfig};
 use levada_processors::{ProcessorError, to_spec};
 use levada_sql::SqlError;
 use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
 use levada_sql::syntax::parse_type;
 use levada_threads::boxed;
-use serde_json::json;
 
 use super::definitions::Definition;
 use super::imagined::{imagine, imagine_topic};
@@ -192,8 +191,10 @@ impl Attempt<'_> {
                     SqlError::name_conflict(self.span, format!("{name} belongs to a query: use another name")).into()
                 );
             }
-            let stored = json!(old.document.parse::<ProcessorDocument>().ok());
-            change = PlannedChange::between("processor", name.as_str(), Some(&stored), &json!(document));
+            let tree = |document| to_tree(&document).map_err(|error| SqlError::invalid(self.span, error.to_string()));
+            let stored = old.document.parse::<ProcessorDocument>().ok();
+            let (before, after) = (tree(stored.as_ref())?, tree(Some(&document))?);
+            change = PlannedChange::between("processor", name.as_str(), Some(&before), &after);
             let conflict = match self.image.states.get(&name) {
                 Some(state) if !state.is_empty => state.conflict(&spec),
                 Some(_) => None,

@@ -190,7 +190,7 @@ impl<'a> Comparison<'a> {
     /// The aggregate of a step that an earlier change of its module has left behind.
     fn outdated_aggregate(&self, step: &Step) -> Option<OutdatedAggregate> {
         let image = &self.real.image;
-        step.draft.change.stages.iter().find_map(|(name, _)| image.outdated_aggregate(name, image))
+        step.draft.change.stages.iter().find_map(|(name, _)| image.outdated_aggregate(name))
     }
 
     /// Whether the stored rows of a step were added by another version than the one that the step needs.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_metadata::{Image, QuerySpec};
-use levada_model::{CollectTree, Feature, Operation, Resource, TopicName};
+use levada_model::{CollectTree, Operation, Resource, TopicName};
 use levada_processors::{Dependency, Dependents, SourceChange, dependants};
 use levada_sql::plan::ObjectKind;
 use levada_threads::boxed;
@@ -86,9 +86,6 @@ impl Comparison<'_> {
     pub(super) fn follow_views(&mut self, step: &mut Step, definitions: &[Definition], after: &Image) {
         let real = self.real;
         let Some(sink) = step.sink().cloned() else { return };
-        if !real.image.nodes.has(Feature::RowStarts) {
-            return;
-        }
         let name = step.definition.name().to_owned();
         if step.outcome == Outcome::Replaced && real.replaced_view(&step.draft.change).is_some() {
             step.dependents.push(self.follow_view(&sink, &ViewCause::Replaced(name), after));
@@ -111,9 +108,6 @@ impl Comparison<'_> {
     /// from a replaced function or plain view. `after` has the effects of all steps.
     pub(super) fn follow_used_definitions(&mut self, steps: &mut [Step], after: &Image) {
         let real = self.real;
-        if !real.image.nodes.has(Feature::RowStarts) {
-            return;
-        }
         let mut followed: BTreeSet<_> =
             steps.iter().filter(|step| step.changes_view()).filter_map(Step::sink).cloned().collect_tree();
         for step in steps.iter_mut().filter(|step| step.outcome == Outcome::Replaced) {

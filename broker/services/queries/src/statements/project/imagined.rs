@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image};
-use levada_model::{Feature, ProcessorName, Resource, TopicName};
+use levada_model::{ProcessorName, Resource, TopicName};
 use levada_processors::{StatementChange, create_command, stored_declaration};
 use levada_sql::plan::{FunctionDeclaration, ObjectKind, Plan, Settings};
 use levada_sql::{Span, SqlError};
@@ -40,16 +40,10 @@ impl Attempt<'_> {
         let image = image.clone();
         let slices = self.service.processors.slices(self.who);
         let planned = slices.run(move || {
-            let has_older_node = !image.nodes.has(Feature::RowOptions);
             // A stored text with `?` is only compared with itself, so any value does.
             let params = vec![RawValue::NULL.to_owned(); statement.parameters];
-            let settings = Settings {
-                params: &params,
-                now_ms: engine.now().0,
-                sampled_fields: &fields,
-                has_older_node,
-                ..Settings::default()
-            };
+            let settings =
+                Settings { params: &params, now_ms: engine.now().0, sampled_fields: &fields, ..Settings::default() };
             catalog::plan(&engine, &who, &image, &statement, &settings)
         });
         planned.await
@@ -145,7 +139,7 @@ pub(super) fn imagine_change(image: &mut Image, change: &StatementChange) -> Res
 }
 
 pub(super) fn imagine_topic(image: &mut Image, topic: CreateTopic) -> Result<(), QueryCause> {
-    let command = create_command(image, topic);
+    let command = create_command(topic);
     imagine(image, &command)
 }
 

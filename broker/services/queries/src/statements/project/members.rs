@@ -11,7 +11,7 @@ use levada_engine::QueueError;
 use levada_metadata::Command;
 use levada_model::limits::PROJECTS_PER_DEFINITION_MAX;
 use levada_model::{
-    CollectTree, DefinitionKind, Feature, GroupName, InletName, ModuleName, Operation, ProcessorName, ProjectMember,
+    CollectTree, DefinitionKind, GroupName, InletName, ModuleName, Operation, ProcessorName, ProjectMember,
     ProjectName, Resource, Subject, TopicName,
 };
 use levada_processors::StatementChange;
@@ -42,7 +42,6 @@ impl Comparison<'_> {
         let Some(name) = &request.project else { return Ok(None) };
         let name = ProjectName::new(name)
             .map_err(|error| QueryCause::Field { field: "project", reason: error.to_string() })?;
-        real.require(Feature::ProjectNames)?;
         let mut wanted: BTreeSet<_> = request.members.iter().cloned().collect_tree();
         for step in steps.iter().filter(|step| step.definition.file.is_some()) {
             let definition = &step.definition;

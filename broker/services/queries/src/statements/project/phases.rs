@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use levada_model::{CollectTree, Feature};
+use levada_model::CollectTree;
 use levada_processors::StatementChange;
 
 use super::comparison::Comparison;
@@ -98,11 +98,9 @@ impl Comparison<'_> {
                 let is_found_later = step.definition.file.is_some()
                     || sink.is_none_or(|sink| self.after_views.contains_key(sink))
                     || step.query().is_some_and(|query| query.topics.iter().any(|topic| sinks.contains(topic)));
-                // Below that level, no flaw would remind the next request of the rebuild.
-                let can_wait = is_found_later && (sink.is_none() || self.real.image.nodes.has(Feature::RowStarts));
                 let waits = *is_late
                     || sink.is_some_and(|sink| sinks.contains(sink))
-                    || (can_wait && step.needs.iter().any(|needed| is_deferred[*needed]));
+                    || (is_found_later && step.needs.iter().any(|needed| is_deferred[*needed]));
                 if waits {
                     sinks.extend(sink);
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_api::{ChangeAction, ProcessorDocument, SqlPlan};
 use levada_metadata::{Flaw, Guarantee, Image, ProcessorSpec, ResultUpdate, StartPosition};
-use levada_model::{DefinitionKind, Feature, Operation, ProcessorName, ProjectMember, Resource, TopicName};
+use levada_model::{DefinitionKind, Operation, ProcessorName, ProjectMember, Resource, TopicName};
 use levada_processors::{StatementChange, gives_same_rows, has_had_records, is_table_topic, to_spec};
 
 use super::comparison::Comparison;
@@ -150,8 +150,7 @@ impl Comparison<'_> {
 /// Whether all records of its sinks follow from its sources: it reads them from the start, and is the only processor
 /// that writes these sinks. Without transactions, its records cannot be told from those of producers.
 fn can_compute_again(image: &Image, name: &ProcessorName, spec: &ProcessorSpec) -> bool {
-    image.nodes.has(Feature::RebuiltProcessors)
-        && spec.sources.iter().all(|source| source.start == StartPosition::Earliest)
+    spec.sources.iter().all(|source| source.start == StartPosition::Earliest)
         && image.processors[name].spec.guarantee == Guarantee::ExactlyOnce
         && image.processors[name].spec.sinks().eq(spec.sinks())
         && spec.sinks().all(|sink| image.topics.contains_key(sink) && image.writers_of(sink).eq([name]))

@@ -4,7 +4,8 @@ use levada_api::{ChangeAction, CreateTopic, Fate, PlannedChange, ProcessorDocume
 use levada_metadata::{Flaw, Image, ProcessorSpec};
 use levada_model::{ProcessorName, Resource};
 use levada_processors::{
-    Dependents, ReaderEffects, RebuildEffect, is_table_topic, may_reorder_groups, shortened_warnings,
+    Dependents, ReaderEffects, RebuildEffect, is_table_topic, may_reorder_groups, older_plan_warning,
+    shortened_warnings,
 };
 use levada_sql::plan::{ObjectKind, depends_on_order, reads_clock};
 
@@ -131,6 +132,9 @@ impl Comparison<'_> {
         let mut change =
             PlannedChange::new(step.outcome.action(), &kind_word(step.definition.outline.kind), step.definition.name());
         if step.outcome == Outcome::Kept {
+            // An upgrade starts no rebuild, so the plan only says what one would correct.
+            let correction = step.query().and_then(|query| older_plan_warning(&self.real.image, query));
+            change.notes.extend(correction.map(|warning| format!("warning: {warning}")));
             return change;
         }
         change.notes.extend(step.cause.clone());

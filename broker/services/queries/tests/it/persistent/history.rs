@@ -2,7 +2,6 @@
 //! queries that have missed tombstones.
 
 use levada_harness::{create, simulate};
-use levada_model::Feature;
 use serde_json::json;
 
 use super::*;
@@ -197,36 +196,34 @@ fn a_join_with_a_table_that_an_inner_query_computes_warns() {
 
 #[test]
 fn a_query_that_resumes_after_a_tombstone_has_expired_warns_until_it_is_rebuilt() {
-    for level in [Feature::Removals.level() - 1, Feature::Removals.level()] {
-        simulate(1, async {
-            let cluster = Cluster::start_with(1, move |_, options| options.cluster.feature_level = level).await;
-            let node = cluster.node(1);
-            create_shop(&node).await;
-            set_price(&node, "tea", 10, 100).await;
-            set_price(&node, "milk", 1, 100).await;
-            let total = "SELECT 'all' AS id, SUM(eur) AS eur FROM prices GROUP BY 'all'";
-            for (name, query) in [("running", total), ("total", total), ("copy", "SELECT * FROM prices")] {
-                node.sql(&format!("CREATE TABLE {name} AS {query}; SELECT * FROM {name}")).await;
-            }
-            node.sql("PAUSE total; PAUSE copy; DELETE FROM prices WHERE id = 'tea'; SELECT * FROM running").await;
-            expire_tombstones(&node).await;
-            node.sql(&format!("RESUME total; RESUME copy; CREATE TABLE later AS {total}")).await;
-            for name in ["running", "later"] {
-                assert_sum(&node, &format!("SELECT * FROM {name}"), 1, None).await;
-            }
-            for name in ["total", "copy"] {
-                assert_sum(&node, &format!("SELECT * FROM {name}"), 11, Some(EXPIRED)).await;
-                node.sql(&format!("REBUILD {name}")).await;
-                assert_sum(&node, &format!("SELECT * FROM {name}"), 1, None).await;
-            }
+    simulate(1, async {
+        let cluster = Cluster::start(1).await;
+        let node = cluster.node(1);
+        create_shop(&node).await;
+        set_price(&node, "tea", 10, 100).await;
+        set_price(&node, "milk", 1, 100).await;
+        let total = "SELECT 'all' AS id, SUM(eur) AS eur FROM prices GROUP BY 'all'";
+        for (name, query) in [("running", total), ("total", total), ("copy", "SELECT * FROM prices")] {
+            node.sql(&format!("CREATE TABLE {name} AS {query}; SELECT * FROM {name}")).await;
+        }
+        node.sql("PAUSE total; PAUSE copy; DELETE FROM prices WHERE id = 'tea'; SELECT * FROM running").await;
+        expire_tombstones(&node).await;
+        node.sql(&format!("RESUME total; RESUME copy; CREATE TABLE later AS {total}")).await;
+        for name in ["running", "later"] {
+            assert_sum(&node, &format!("SELECT * FROM {name}"), 1, None).await;
+        }
+        for name in ["total", "copy"] {
+            assert_sum(&node, &format!("SELECT * FROM {name}"), 11, Some(EXPIRED)).await;
+            node.sql(&format!("REBUILD {name}")).await;
+            assert_sum(&node, &format!("SELECT * FROM {name}"), 1, None).await;
+        }
 
-            // The query of a rebuild has read rows too.
-            node.sql("PAUSE total; DELETE FROM prices WHERE id = 'milk'").await;
-            expire_tombstones(&node).await;
-            node.sql("RESUME total").await;
-            assert_sum(&node, "SELECT * FROM total", 1, Some(EXPIRED)).await;
-        });
-    }
+        // The query of a rebuild has read rows too.
+        node.sql("PAUSE total; DELETE FROM prices WHERE id = 'milk'").await;
+        expire_tombstones(&node).await;
+        node.sql("RESUME total").await;
+        assert_sum(&node, "SELECT * FROM total", 1, Some(EXPIRED)).await;
+    });
 }
 
 #[test]

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_harness::{eventually, me, produce, simulate};
 use levada_history::Dice;
-use levada_model::{Feature, Timestamp};
+use levada_model::Timestamp;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
@@ -92,26 +90,6 @@ fn a_sliding_window_beyond_its_accumulator_shows_its_dead_letters_with_a_remedy(
         for part in ["2 records failed", "replace a sliding window by a hopping one", "a reset"] {
             assert!(message.contains(part), "{message}");
         }
-    });
-}
-
-#[test]
-fn a_full_accumulator_continues_when_the_cluster_has_entries() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::LargeGroups.level() - 1));
-        let shared = level.clone();
-        let cluster =
-            Cluster::start_with(1, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed))
-                .await;
-        let node = cluster.node(1);
-        node.sql(&format!("{VIEWS}; CREATE TABLE c AS {COUNTS} GROUP BY page")).await;
-        view(&node, 0..53, 1).await;
-        assert_eq!(only_counts(current(&results(&node, "c").await).values()), [counts(52, 52)]);
-
-        level.store(Feature::LargeGroups.level(), Ordering::Relaxed);
-        let node = crash(&cluster).await;
-        view(&node, 50..60, 1).await;
-        assert_eq!(only_counts(current(&results(&node, "c").await).values()), [counts(62, 60)]);
     });
 }
 

@@ -4,7 +4,7 @@
 use levada_access::AccessChange;
 use levada_engine::{AlterTopic, EngineOptions, OpenError};
 use levada_harness::{ClusterOf, OpenNode, p, produce, record, simulate};
-use levada_model::{FEATURE_LEVEL, Feature, Principal};
+use levada_model::Principal;
 use levada_queries::QueryService;
 use levada_sql::limits::SQL_LIVE_ROWS_MAX;
 use serde_json::json;
@@ -449,17 +449,5 @@ fn the_statements_know_a_view_and_never_let_it_delete_the_rows_of_others() {
         assert_eq!(stored(&node, "v").await.len(), 4);
         node.sql("DROP MATERIALIZED VIEW v DELETE TOPIC").await;
         assert_eq!(node.rows("SHOW TOPICS").await.len(), 1);
-    });
-}
-
-#[test]
-fn an_older_node_stops_the_first_view() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level =
-                if node == 1 { Feature::MaterializedViews.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let error = cluster.await.node(2).error("CREATE MATERIALIZED VIEW v AS SELECT 1").await;
-        assert_says(error, "does not know materialized views");
     });
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use levada_fake_host::{HostHandle, module};
 use levada_harness::{me, pass, simulate};
-use levada_model::{FEATURE_LEVEL, Feature, ModuleName};
+use levada_model::ModuleName;
 use serde_json::{Value, json};
 
 use super::rebuilds::until_ended;
@@ -15,15 +15,10 @@ use crate::support::{Cluster, Node, rows_of, sql_request, warnings_of};
 
 /// A node with the function `shout` and the aggregate `tally`, which counts.
 async fn start() -> (Cluster, HostHandle) {
-    start_at(FEATURE_LEVEL).await
-}
-
-async fn start_at(feature_level: u32) -> (Cluster, HostHandle) {
     let host = HostHandle::simulated();
     let shared = host.clone();
     let cluster = Cluster::start_with(1, move |_, options| {
         options.modules = Some(Arc::new(shared.clone()));
-        options.cluster.feature_level = feature_level;
     });
     let cluster = cluster.await;
     let node = cluster.node(1);
@@ -192,31 +187,6 @@ fn a_row_that_an_aggregate_failed_to_add_is_never_subtracted() {
         }
         let rows = rows_of(&pushed.lines_within(5_000).await);
         assert_eq!(rows.last(), Some(&json!({ "g": "g", "n": 2, "c": 2 })), "{rows:?}");
-    });
-}
-
-#[test]
-fn beside_an_older_node_an_aggregate_over_a_table_migrates_with_a_warning() {
-    simulate(1, async {
-        let (cluster, _) = start_at(Feature::PinnedAggregates.level() - 1).await;
-        let node = cluster.node(1);
-        node.sql(
-            "CREATE TABLE out AS SELECT shout(v) AS g, tally(k) AS n, COUNT(*) AS c FROM t GROUP BY shout(v);
-             INSERT INTO t VALUES ('1', 'a'), ('2', 'a'), ('3', 'a')",
-        )
-        .await;
-        results(&node, "out").await;
-        let node = crash(&cluster).await;
-        node.sql("INSERT INTO t VALUES ('1', 'b')").await;
-        assert_eq!(current(&results(&node, "out").await)["A"], json!({ "g": "A", "n": 2, "c": 2 }));
-
-        // Its migration adds 100.
-        let warnings = upload(&node, "counter", "aggregator", json!({ "state_version": 2 })).await;
-        assert!(warnings.concat().starts_with("out may become wrong"), "{warnings:?}");
-        node.sql("INSERT INTO t VALUES ('4', 'b')").await;
-        assert_eq!(current(&results(&node, "out").await)["B"], json!({ "g": "B", "n": 102, "c": 2 }));
-        let broken = module(&["aggregator"], json!({ "state_version": 3, "migrate_fails": true }));
-        assert!(node.put_module(&me(), &ModuleName::new("counter").unwrap(), broken, true).await.is_err());
     });
 }
 

@@ -1,13 +1,11 @@
 //! How long a result says that it lacks records, and at which nodes. Not here: each way to read it (the tests of the
 //! program).
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use levada_engine::{StartPosition, Watermarks};
 use levada_harness::{eventually, me, name, p, pass, simulate};
-use levada_model::{Feature, GroupName, Offset};
+use levada_model::{GroupName, Offset};
 use levada_processors::ProcessorReset;
 
 use super::{at_rest, called, info, results, total};
@@ -79,28 +77,6 @@ fn every_node_knows_the_omissions_after_failovers_and_after_a_restart_while_paus
         cluster.in_sync().await;
         at_rest(&cluster.node(2), "w").await;
         assert_names_bad_records(cluster.node(2)).await;
-    });
-}
-
-#[test]
-fn a_record_that_was_late_before_an_upgrade_shows_after_it_without_a_new_record() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::CommittedCounts.level() - 1));
-        let shared = level.clone();
-        let cluster =
-            Cluster::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed))
-                .await;
-        cluster.node(1).sql(&format!("{STREAM}; CREATE TABLE w {WINDOWS}")).await;
-        write_bad_records(&cluster.node(1)).await;
-        assert_eq!(warnings(&cluster.node(1), "SELECT * FROM w").await, "");
-        level.store(Feature::CommittedCounts.level(), Ordering::Relaxed);
-        for node in 1..=3 {
-            cluster.stop(node).await;
-            cluster.restart(node).await;
-            cluster.in_sync().await;
-        }
-        let node = cluster.node(1);
-        eventually("it warns", async || warnings(&node, "SELECT * FROM w").await.contains("1 record late")).await;
     });
 }
 

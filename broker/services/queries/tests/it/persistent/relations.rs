@@ -1,16 +1,11 @@
 //! Inner queries, ranks and `OVER` in queries that continue: the records that they write, and their rows after faults.
 
-use std::assert_matches;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_engine::StartPosition;
 use levada_harness::{me, simulate};
 use levada_history::Dice;
-use levada_model::Feature;
-use levada_processors::{ProcessorError, ProcessorReset};
-use levada_queries::QueryCause;
+use levada_processors::ProcessorReset;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
@@ -265,43 +260,5 @@ fn a_new_text_after_a_reset_warns_of_the_rows_that_the_topic_keeps() {
         reset(&node, "top").await;
         let lines = node.sql(&top(1)).await;
         assert!(warnings_of(&lines).concat().contains("old keys"), "{lines:?}");
-    });
-}
-
-#[test]
-fn newer_relations_and_functions_are_stored_only_when_all_nodes_know_them() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::Relations.level() - 1));
-        let own = level.clone();
-        let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level =
-                if node == 1 { own.load(Ordering::Relaxed) } else { Feature::Relations.level() };
-        });
-        let cluster = cluster.await;
-        let node = cluster.node(2);
-        let counts = "AS SELECT g, COUNT(*) AS k FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY g";
-        node.sql(&format!("{ONE_PARTITION}; CREATE TABLE a {counts}; CREATE TABLE b {counts}")).await;
-        let queries = [
-            ("TABLE", "SELECT DISTINCT g FROM s"),
-            ("STREAM", "SELECT g FROM s UNION ALL SELECT g FROM s"),
-            ("STREAM", "SELECT LAG(n) OVER (ORDER BY ROWTIME) AS earlier FROM s"),
-            ("TABLE", "SELECT g, MEDIAN(n) AS usual FROM s GROUP BY g"),
-            ("STREAM", "SELECT n FROM s WHERE YEAR(ROWTIME) > 2000"),
-            ("TABLE", "SELECT a.g, a.k + b.k AS k FROM a JOIN b ON a.g = b.g"),
-        ];
-        for (kind, query) in queries {
-            let error = node.error(&format!("CREATE {kind} q AS {query}")).await;
-            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{query}: {error:?}");
-            node.sql(query).await;
-        }
-
-        level.store(Feature::Relations.level(), Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        for (index, (kind, query)) in queries.iter().enumerate() {
-            node.sql(&format!("CREATE {kind} q{index} AS {query}")).await;
-        }
-        write_rows(&node, &[("a", 1, 1), ("a", 2, 2)]).await;
-        assert_eq!(cluster.node(1).rows("SELECT * FROM q0").await, [json!({"g": "a"})]);
     });
 }

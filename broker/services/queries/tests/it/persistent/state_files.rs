@@ -4,15 +4,13 @@
 mod workload;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_api::ProcessorTask;
 use levada_engine::{Election, StartPosition};
 use levada_harness::{eventually, fetch, me, name, p, simulate};
 use levada_history::Dice;
 use levada_log::{Pending, SimStorage};
-use levada_model::{Feature, Offset};
+use levada_model::Offset;
 use levada_soak::quick_or_full;
 
 use super::{at_rest, info, run_for, seeds};
@@ -144,30 +142,6 @@ fn after_an_unclean_election_no_standby_and_no_file_brings_lost_commits_back() {
             run.write_waves(1, 1).await;
         });
     }
-}
-
-#[test]
-fn an_upgrade_node_by_node_keeps_the_state_and_writes_entries_only_after_the_last_node() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::LargeGroups.level() - 1));
-        let shared = level.clone();
-        let cluster =
-            Cluster::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed));
-        let mut run = Run::start(1, cluster).await;
-        level.store(Feature::LargeGroups.level(), Ordering::Relaxed);
-        for upgraded in 1..=3 {
-            run.cluster.stop(upgraded).await;
-            run.cluster.restart(upgraded).await;
-            run.cluster.in_sync().await;
-            run.write_waves(upgraded, 2).await;
-            for query in ["reach", "recent", "teams"] {
-                // In the head of an aggregate's commit, this member is the number of its last set of entries.
-                let blocks = blocks(&run.cluster.node(1), query).await;
-                let has_entries = blocks.iter().any(|block| String::from_utf8_lossy(block).contains(r#""sequence":"#));
-                assert_eq!(has_entries, upgraded == 3, "{query} after node {upgraded}");
-            }
-        }
-    });
 }
 
 impl Run {

@@ -1,13 +1,9 @@
 //! The times and the keys of the records that a query writes, and rows before 1970.
 
-use std::assert_matches;
-
-use levada_harness::{me, simulate};
-use levada_model::{FEATURE_LEVEL, Feature};
-use levada_processors::{ProcessorError, to_spec};
+use levada_harness::simulate;
 use serde_json::json;
 
-use super::{called, column, current, results, stored, total};
+use super::{column, current, results, stored, total};
 use crate::support::{Cluster, Node, on_one_node, rows_of, warnings_of};
 
 async fn times(node: &Node, topic: &str) -> Vec<i64> {
@@ -110,24 +106,6 @@ fn the_timestamp_of_a_result_reaches_its_records_if_the_sink_accepts_it() {
         }
         node.sql("CREATE TABLE t WITH (TIMESTAMP='at') AS SELECT 1000 * COUNT(*) AS at FROM ev").await;
         assert_eq!(times(&node, "t").await, [1_000, 2_000, 3_000, 4_000]);
-    });
-}
-
-#[test]
-fn while_a_node_is_older_no_document_has_the_timestamp_of_a_sink() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { Feature::RowOptions.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        let node = cluster.node(2);
-        node.sql("CREATE STREAM s (at BIGINT); CREATE STREAM out WITH (TIMESTAMP='at') AS SELECT at FROM s").await;
-        node.write("s", &[("", r#"{"at":5}"#, 9)]).await;
-        assert_eq!(times(&node, "out").await, [9]);
-        let document = json!({"sources": [{"topic": "s"}], "sink": {"topic": "out", "row": {"timestamp": "at"}}});
-        let spec = to_spec(&serde_json::from_value(document.clone()).expect("a document"), document.to_string());
-        let put = node.processors.put_processor(&me(), &called("p"), spec.expect("it is valid")).await;
-        assert_matches!(&put, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/row/timestamp");
     });
 }
 

@@ -1,12 +1,10 @@
 //! The codes of warnings, `ACCEPT WARNINGS`, and the decisions that follow from a code.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use levada_engine::{AlterTopic, StartPosition};
 use levada_harness::{me, name, p, pass, simulate};
-use levada_model::{Feature, Offset};
+use levada_model::Offset;
 use levada_processors::ProcessorReset;
 use serde_json::{Value, json};
 
@@ -196,25 +194,12 @@ fn an_acceptance_needs_the_permission_to_alter_the_result() {
 }
 
 #[test]
-fn warnings_from_level_17_have_their_codes_and_can_be_accepted_after_the_upgrade_at_any_node() {
+fn warnings_have_their_codes_and_can_be_accepted_at_any_node() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::AcceptedWarnings.level() - 1));
-        let shared = level.clone();
-        let cluster =
-            Cluster::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed))
-                .await;
+        let cluster = Cluster::start(3).await;
         start_with_bad_value(&cluster.node(1)).await;
         cluster.node(1).sql("CREATE MATERIALIZED VIEW v AS SELECT SUM(km) AS km FROM trips").await;
         assert_eq!(codes(&cluster.node(2), "v").await, ["null-value"]);
-        let error = cluster.node(1).error("ACCEPT WARNINGS OF total").await;
-        assert!(error.to_string().contains("does not know ACCEPT WARNINGS"), "{error}");
-
-        level.store(Feature::AcceptedWarnings.level(), Ordering::Relaxed);
-        for node in 1..=3 {
-            cluster.stop(node).await;
-            cluster.restart(node).await;
-            cluster.in_sync().await;
-        }
         assert_eq!(codes(&cluster.node(2), "total").await, ["null-value"]);
         cluster.node(2).sql("ACCEPT WARNINGS OF total").await;
         cluster.kill(2);

@@ -3,10 +3,7 @@
 use std::assert_matches;
 
 use levada_engine::RegistryError;
-use levada_harness::processors::called;
 use levada_harness::simulate;
-use levada_model::{FEATURE_LEVEL, Feature, NodeId, OlderNode};
-use levada_processors::ProcessorError;
 use levada_queries::QueryCause;
 
 use super::*;
@@ -151,29 +148,6 @@ fn a_document_needs_a_schema_that_its_sink_decodes() {
             let errors = wrong_fields(&node, &document).await;
             assert_matches!(&errors[..], [(at, _)] if at == pointer, "{errors:?}");
         }
-    });
-}
-
-#[test]
-fn no_format_with_schemas_is_stored_while_a_node_is_older() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { Feature::Schemas.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        let node = cluster.node(2);
-        node.sql("CREATE STREAM s (a INT); CREATE STREAM out").await;
-        let error = node.error("CREATE SOURCE STREAM t (a INT) WITH (VALUE_FORMAT='AVRO')").await;
-        assert_matches!(
-            error.cause,
-            QueryCause::Processor(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })),
-            "{error:?}"
-        );
-        let document =
-            json!({"sources": [{"topic": "s"}], "row": {"format": {"key": "json_sr"}}, "sink": {"topic": "out"}});
-        let spec = levada_processors::to_spec(&serde_json::from_value(document).expect("a document"), String::new());
-        let put = node.processors.put_processor(&me(), &called("p"), spec.expect("it is valid")).await;
-        assert_matches!(put, Err(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })));
     });
 }
 

@@ -1,12 +1,9 @@
 //! Streams, tables and functions; `INSERT` and `DELETE`; `SHOW`, `DESCRIBE` and `EXPLAIN`.
 
 use std::assert_matches;
-use std::sync::atomic::AtomicU32;
 
 use levada_engine::ProduceError;
 use levada_harness::{create, me, name, simulate};
-use levada_model::{FEATURE_LEVEL, Feature, NodeId, OlderNode};
-use levada_processors::ProcessorError;
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 
 use super::*;
@@ -206,41 +203,6 @@ fn of_two_nodes_that_declare_one_name_at_once_one_succeeds() {
         assert_matches!(&error.cause, QueryCause::Sql(found) if found.kind == NameConflict, "{error:?}");
         let topics = column(&cluster.node(1), "SHOW TOPICS", "name").await;
         assert_eq!(topics, [json!("customers"), json!("orders"), done[0]["topic"].clone()]);
-    });
-}
-
-#[test]
-fn nothing_of_sql_is_stored_while_a_node_is_older() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::Sql.level() - 1));
-        let own = level.clone();
-        let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { own.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        let node = cluster.node(2);
-        create(&node, "in", 1, &[]).await;
-        create(&node, "out", 1, &[]).await;
-        let before = catalog(&node);
-        for sql in [ORDERS, r#"CREATE STREAM s AS SELECT a FROM "in""#] {
-            let error = node.error(sql).await;
-            assert_matches!(
-                error.cause,
-                QueryCause::Processor(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. })),
-                "{error:?}"
-            );
-        }
-        let document =
-            json!({"sources": [{"topic": "in"}], "steps": [{"select": {"where": "a"}}], "sink": {"topic": "out"}});
-        let errors = super::persistent::wrong_fields(&node, &document).await;
-        assert_matches!(&errors[..], [(at, why)] if at == "/steps/0/select" && why.contains("upgrade"), "{errors:?}");
-        assert_eq!(catalog(&node), before);
-
-        level.store(FEATURE_LEVEL, Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        node.sql(ORDERS).await;
-        assert_eq!(column(&cluster.node(1), "SHOW STREAMS", "name").await, ["orders"]);
     });
 }
 

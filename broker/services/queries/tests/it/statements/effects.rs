@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use levada_engine::StartPosition;
 use levada_harness::{me, name, p, simulate};
-use levada_model::{Feature, Offset};
+use levada_model::Offset;
 use levada_processors::ProcessorReset;
 
 use super::*;
@@ -189,18 +189,6 @@ fn a_renamed_column_names_only_the_queries_that_use_it() {
         assert_warns(&node, READ, &[]).await;
         assert_warns(&node, &renamed, &warnings).await;
         assert_warns(&node, READ, &warnings).await;
-    });
-}
-
-#[test]
-fn with_an_older_node_a_statement_warns_and_stores_no_flaw() {
-    simulate(1, async {
-        let cluster =
-            Cluster::start_with(1, |_, options| options.cluster.feature_level = Feature::ResultFlaws.level() - 1).await;
-        let node = cluster.node(1);
-        load(&node).await;
-        assert_warns(&node, &format!("TERMINATE paid; {PAID}"), &["has doubled rows"]).await;
-        assert!(image(&node).results.is_empty());
     });
 }
 

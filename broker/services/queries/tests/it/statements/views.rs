@@ -1,12 +1,8 @@
 //! Views: how queries read them, their names, their permissions, and what changes under a query.
 
-use std::assert_matches;
-use std::sync::atomic::AtomicU32;
-
 use levada_harness::{me, simulate};
 use levada_metadata::Command;
-use levada_model::{Feature, TicketQuery};
-use levada_processors::{ProcessorError, StatementChange};
+use levada_processors::StatementChange;
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 use levada_sql::limits::SQL_QUERY_DEPTH_MAX;
 
@@ -151,48 +147,6 @@ fn a_view_shows_its_reader_only_what_the_reader_may_read() {
         assert_eq!(rows_of(&node.try_sql(&stranger, sql_request("SHOW VIEWS")).await.expect("a list")).len(), 0);
         let reader = principal(&node, "reader", &["describe topic large", "read topic orders"]).await;
         assert_eq!(rows_of(&node.try_sql(&reader, sql_request("SELECT * FROM large")).await.expect("rows")).len(), 2);
-    });
-}
-
-#[test]
-fn a_view_or_a_ticket_is_accepted_only_when_all_nodes_know_its_sql() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::Views.level() - 1));
-        let own = level.clone();
-        let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level =
-                if node == 1 { own.load(Ordering::Relaxed) } else { Feature::Views.level() };
-        });
-        let cluster = cluster.await;
-        let node = cluster.node(2);
-        let counts = "SELECT window_start, COUNT(*) FROM TUMBLE(orders, ROWTIME, INTERVAL '1' DAY) GROUP BY ALL";
-        node.sql(&format!("{ORDERS}; CREATE TABLE counts AS {counts}")).await;
-        let error = node.error(LARGE).await;
-        assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{error:?}");
-
-        level.store(Feature::Views.level(), Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        node.sql(LARGE).await;
-
-        node.sql("CREATE TABLE lists (id INT PRIMARY KEY, ns ARRAY<INT>) WITH (PARTITIONS=1)").await;
-        for newer in [
-            "VIEW v AS SELECT * FROM GENERATE_SERIES(1, 2)",
-            "VIEW v AS SELECT n FROM lists, UNNEST(ns) n",
-            "VIEW v AS SELECT EXPLODE(ns) FROM lists",
-            "VIEW v AS SELECT DISTINCT ON (ns) id FROM lists",
-            "VIEW v AS SELECT id FROM lists LIMIT 1 + 1",
-            "VIEW v AS SELECT GENERATE_ARRAY(1, id) FROM lists",
-            "TABLE v AS SELECT id, GENERATE_ARRAY(1, id) FROM lists",
-        ] {
-            let error = node.error(&format!("CREATE {newer}")).await;
-            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{newer}: {error:?}");
-        }
-        for newer in ["LIVE SELECT id FROM lists", "SELECT DISTINCT ON (ns) id FROM lists"] {
-            let query = TicketQuery { sql: newer.to_owned(), ..TicketQuery::default() };
-            let error = node.queries.check_ticket_query(&me(), &query).await.expect_err("an older node cannot run it");
-            assert_matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_)), "{newer}: {error:?}");
-        }
     });
 }
 

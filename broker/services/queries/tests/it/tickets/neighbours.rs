@@ -8,7 +8,7 @@ use levada_api::BEARER_WARNING;
 use levada_engine::{Presented, TicketScope};
 use levada_harness::{me, name, pass, record, request, simulate};
 use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
-use levada_model::{Feature, RequestSource, TicketWrite};
+use levada_model::{RequestSource, TicketWrite};
 use serde_json::{Value, json};
 
 use super::follow;
@@ -166,27 +166,20 @@ fn the_warning_of_a_materialized_view_reaches_only_the_bearers_whose_records_cau
 }
 
 #[test]
-fn customers_stay_apart_after_a_failover_if_all_nodes_have_the_level() {
-    for (level, are_apart) in [(Feature::PageTimes.level(), true), (Feature::OmittedKeys.level() - 1, false)] {
-        simulate(1, async move {
-            let cluster = Cluster::start_with(3, move |node, options| {
-                if node == 1 {
-                    options.cluster.feature_level = level;
-                }
-            });
-            let cluster = cluster.await;
-            let minutes =
-                format!("CREATE TABLE minutes AS SELECT n AS k, COUNT(*) AS n FROM visits {MINUTES} GROUP BY visits.n");
-            cluster.node(1).sql(&format!("{VISITS}; {INTEREST}; {minutes}")).await;
-            cluster.in_sync().await;
-            visit(&cluster.node(1), "ben", 10, json!({"n": 1})).await;
-            cluster.kill(1);
-            pass(Duration::from_secs(30)).await;
-            let node = cluster.node(2);
-            visit(&node, "ana", 0, json!({"product": "fig", "n": 1})).await;
-            assert_eq!(total(&node, "minutes").await, if are_apart { 2 } else { 1 });
-            assert_eq!(is_warned(&node, "SELECT n FROM interest WHERE c = 'ana'").await, !are_apart);
-            assert!(is_warned(&node, "SELECT n FROM interest WHERE c = 'ben'").await);
-        });
-    }
+fn customers_stay_apart_after_a_failover() {
+    simulate(1, async move {
+        let cluster = Cluster::start(3).await;
+        let minutes =
+            format!("CREATE TABLE minutes AS SELECT n AS k, COUNT(*) AS n FROM visits {MINUTES} GROUP BY visits.n");
+        cluster.node(1).sql(&format!("{VISITS}; {INTEREST}; {minutes}")).await;
+        cluster.in_sync().await;
+        visit(&cluster.node(1), "ben", 10, json!({"n": 1})).await;
+        cluster.kill(1);
+        pass(Duration::from_secs(30)).await;
+        let node = cluster.node(2);
+        visit(&node, "ana", 0, json!({"product": "fig", "n": 1})).await;
+        assert_eq!(total(&node, "minutes").await, 2);
+        assert!(!is_warned(&node, "SELECT n FROM interest WHERE c = 'ana'").await);
+        assert!(is_warned(&node, "SELECT n FROM interest WHERE c = 'ben'").await);
+    });
 }

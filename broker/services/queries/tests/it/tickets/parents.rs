@@ -3,15 +3,15 @@
 use std::assert_matches;
 
 use levada_api::NamedQuery;
-use levada_harness::{produce, simulate};
-use levada_model::{Feature, TicketQuery};
+use levada_harness::produce;
+use levada_model::TicketQuery;
 use levada_queries::{BearerError, BearerLines, QueryCause};
 use levada_soak::quick_or_full;
 use levada_sql::limits::{SQL_LIVE_ROWS_MAX, SQL_MEMBERSHIP_BYTES_MAX};
 use serde_json::{Value, json};
 
 use super::{next_lines, query_of, run_as};
-use crate::support::{Cluster, Node, on_one_node, record_at, rows_of};
+use crate::support::{Node, on_one_node, record_at, rows_of};
 
 const IN_CARDS: &str = "SELECT n FROM notes WHERE card IN (SELECT id FROM cards WHERE team = ?) ORDER BY n LIMIT 20";
 
@@ -67,17 +67,6 @@ fn each_spelling_finds_the_children_of_more_than_a_thousand_parents() {
                 assert_eq!(next_rows(&mut open(&node, &sql).await.expect(&sql)).await, json!([1, 2]), "{sql}");
             }
         }
-    });
-}
-
-#[test]
-fn a_packed_list_needs_no_upgrade_because_it_stays_in_its_node() {
-    simulate(1, async {
-        let level = Feature::PackedLists.level() - 1;
-        let cluster = Cluster::start_with(1, move |_, options| options.cluster.feature_level = level).await;
-        let node = cluster.node(1);
-        declare(&node, 1_001, 4).await;
-        assert_eq!(next_rows(&mut open(&node, IN_CARDS).await.expect("the query starts")).await, json!([1, 2]));
     });
 }
 

@@ -4,22 +4,12 @@
 //! at level 22, also for one small record. The decoder reserves those addresses, and touches only as many bytes as it
 //! unpacks.
 
-use levada_model::{Compression, limits};
-
-use crate::batch::{BatchBuf, HEADER_BYTES};
+use levada_model::limits;
 
 /// zstd's message for a window above the limit; it has no error kind of its own.
 pub(super) const TOO_LARGE: &str = "Frame requires too much memory for decoding";
 /// The bit in a frame's descriptor that makes the whole content the window.
 const SINGLE_SEGMENT: u8 = 0x20;
-
-impl BatchBuf {
-    /// Whether its records need a zstd window above `limits::ZSTD_WINDOW_LOG_MAX`.
-    pub fn has_large_window(&self) -> bool {
-        self.header().compression() == Compression::Zstd
-            && allowed_log(&self.bytes()[HEADER_BYTES..]) > limits::ZSTD_WINDOW_LOG_MAX
-    }
-}
 
 /// The limit for all frames of a stream. It is large only if the first frame needs that, because readers count it as
 /// their memory.

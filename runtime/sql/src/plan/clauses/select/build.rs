@@ -2,7 +2,7 @@
 //! of one clause (the files beside this one).
 
 use levada_api::EmitWord;
-use levada_model::{Feature, ordered};
+use levada_model::ordered;
 
 use super::Select;
 use crate::error::{Span, SqlError};
@@ -39,7 +39,6 @@ impl Select<'_> {
         self.check_source(&rows)?;
         rows = self.add_subqueries(rows, wish_of_sources)?;
         if self.groups.is_some() && is_plain && self.results().into_iter().any(|value| self.has_later_call(value)) {
-            self.names.planner.need(Feature::FunctionPlaces);
             self.check_key(&self.shape_of_groups()?, shows_key)?;
         } else if self.groups.is_some() && is_plain {
             let (keys, selected) = self.add_sort_columns()?;
@@ -108,7 +107,6 @@ impl Select<'_> {
     pub(super) fn narrow_for_subquery(&mut self, rows: Relation) -> Result<Relation, SqlError> {
         let with_calls = self.find_subquery(false).filter(|query| self.names.find_module_call(query).is_some());
         let Some(text) = with_calls.map(Expr::to_string) else { return self.narrow(rows, &mut |_, _| Ok(false)) };
-        self.names.planner.need(Feature::FunctionPlaces);
         self.narrow(rows, &mut |expr, carried| {
             if !matches!(expr.kind, ExprKind::Query(_)) || expr.to_string() != text {
                 return Ok(false);

@@ -1,8 +1,6 @@
 //! `GROUP BY` the key of a table. Each group then has one row of that table, so the query can use its other columns
 //! too.
 
-use levada_model::Feature;
-
 use super::Select;
 use crate::error::SqlError;
 use crate::plan::clauses::temporal;
@@ -38,7 +36,6 @@ impl Select<'_> {
                     })
                 });
                 if is_keyed {
-                    names.planner.need(Feature::SqlPostgres);
                     *expr = Expr::call("ANY_VALUE", vec![expr.clone()], expr.span);
                 }
                 Ok(is_keyed)

@@ -89,7 +89,7 @@ impl Select<'_> {
                 None if self.names.sources[index].stored.is_none() => Relation::one_row(),
                 None => self.scan(index, source)?,
             };
-            temporal::apply_current_rows(source, &mut rows, self.names.planner)?;
+            temporal::apply_current_rows(source, &mut rows)?;
             sources.push(rows);
         }
         if !is_join {
@@ -204,9 +204,7 @@ impl Select<'_> {
         let stored = source.stored.as_ref().expect("it is no inner query");
         let declaration = &stored.declaration;
         let mut row = stored.declaration.row.clone();
-        if planner.mode != Mode::Persistent || !planner.settings.has_older_node {
-            row.decodes_payload = source.has_payload();
-        }
+        row.decodes_payload = source.has_payload();
         row.decodes_connect_types = schemas::may_have_connect_types(declaration, planner.catalog);
         if declaration.is_mirrored() && planner.mode != Mode::Persistent {
             row.warns_of_json_null = planner.notes.uses_whole_json.get() && planner.can_advise();

@@ -1,7 +1,5 @@
 //! The conversions that PostgreSQL applies to the operands of an expression before it chooses the operation.
 
-use levada_model::Feature;
-
 use super::comparisons::is_literal;
 use super::corrections::is_equality;
 use super::operations::{CHOICES, Check, Known, Value, values, values_at};
@@ -118,7 +116,6 @@ impl Check<'_> {
                 }
             };
             if let Some(read) = read {
-                self.names.planner.need(Feature::SqlPostgresForms);
                 *child = read;
                 types[*index] = self.visit(child, false);
             }

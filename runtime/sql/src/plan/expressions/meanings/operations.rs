@@ -4,8 +4,6 @@
 //! Not here: the types (`roles`), the lists of what is right (`rules`, `comparisons`), the implicit and the written
 //! conversions (`operands`, `casts`), and what the planner writes to get PostgreSQL's result (`corrections`).
 
-use levada_model::Feature;
-
 use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, turns_into_strings};
 use super::corrections::{COMPOSITE, LOCAL_CLASSES, has_class, is_equality};
 use super::operands::Literal;
@@ -13,7 +11,7 @@ use super::roles::{
     ANY, BOOLEAN, CANONICAL, DATE, DOCUMENT, DOUBLE, EXACT, INEXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED,
     PostgresType, REAL, ROW, Roles, SAME_DIGITS, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
 };
-use super::rules::{self, Applies, Gives};
+use super::rules::{self, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
 use crate::functions::{Compares, FunctionInfo, Means};
 use crate::intervals::is_comparison;
@@ -461,9 +459,6 @@ impl<'a> Check<'a> {
         {
             self.warn_of_result(expr, Some(cause));
             return None;
-        }
-        if rule.applies == Applies::AsNewForm {
-            self.names.planner.need(Feature::SqlPostgresForms);
         }
         let padded: Vec<_> = (0..roles.len()).filter(|index| !rule.accepts(*index, roles[*index])).collect();
         let matched = (rule.takes_pattern() && has_class(operands[1].expr)).then(|| operands[0].expr.clone());

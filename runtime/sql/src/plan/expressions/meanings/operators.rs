@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::database::read_interval;
-use super::uses::Need;
 use super::{Meaning, Operand, Walk, operands};
 use crate::calendar::DAY_MS;
 use crate::intervals::{INTERVAL, TimeOperation, counts_days};
@@ -104,24 +103,22 @@ impl Walk<'_> {
             _ => (),
         }
         let counts_ms = matches!(length.meaning, Some(Meaning::Milliseconds | Meaning::Scaled));
-        // To subtract milliseconds as a number gives the right number, with another type.
-        let need = if is_subtracted && counts_ms { Need::Type } else { Need::Result };
         match self.type_of(other.expr)? {
             sql_type if sql_type == *INTERVAL => {
-                self.use_as_interval(length, need);
+                self.use_as_interval(length);
                 None
             }
             sql_type if sql_type.is_time() && operator == Operator::Subtract && is_length_first => None,
             Type::Date => {
                 match length.meaning {
-                    Some(Meaning::Milliseconds) => self.use_as_interval(length, Need::Result),
+                    Some(Meaning::Milliseconds) => self.use_as_interval(length),
                     Some(Meaning::Scaled) => self.warn_of_unit(length.expr, "days"),
                     _ => (),
                 }
                 other.local_time()
             }
             Type::Timestamp | Type::Time => {
-                self.use_as_interval(length, need);
+                self.use_as_interval(length);
                 other.local_time()
             }
             // These can be times.

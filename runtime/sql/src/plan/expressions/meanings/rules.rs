@@ -258,8 +258,8 @@ pub(super) struct Rule {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Applies {
     Always,
-    /// The rule holds for a signature that only mirrored tables have, with no further operands. Older nodes refuse it.
-    AsNewForm,
+    /// The rule holds for a signature that only mirrored tables have, with no further operands.
+    ToMirrored,
     /// The rule holds for a one-time query. The template changes the type or checks the values, and a stored result
     /// needs its type and its warning.
     Once,
@@ -308,7 +308,7 @@ pub(super) fn find(name: &str, operands: &[Roles], runs_once: bool) -> Option<&'
     RULES.iter().find(|rule| {
         let applies = match rule.applies {
             Applies::Always => true,
-            Applies::AsNewForm => operands.len() == rule.takes.len(),
+            Applies::ToMirrored => operands.len() == rule.takes.len(),
             Applies::Once => runs_once,
         };
         applies
@@ -367,7 +367,7 @@ const fn corrected(names: &'static str, takes: &'static [Roles], gives: Roles, t
 }
 
 const fn added(names: &'static str, takes: &'static [Roles], gives: Roles, template: &'static str) -> Rule {
-    Rule { applies: Applies::AsNewForm, ..corrected(names, takes, gives, template) }
+    Rule { applies: Applies::ToMirrored, ..corrected(names, takes, gives, template) }
 }
 
 const fn once(names: &'static str, takes: &'static [Roles], gives: Roles, template: &'static str) -> Rule {

@@ -1,8 +1,6 @@
-//! The places where a meaning decides the result, and what the planner writes there. Each change that gives another
-//! result than the releases before feature level 15 is noted, so that a stored query of such a release can say so
-//! (`review`).
+//! The places where a meaning decides the result, and what the planner writes there.
 
-use super::{Meaning, Operand, Walk, lacks_zone, operands, text_of};
+use super::{Meaning, Operand, Walk, lacks_zone, operands};
 use crate::calendar::DAY_MS;
 use crate::coercion::BYTES_AS_TEXT;
 use crate::functions::{Compares, FunctionInfo, Reads};
@@ -15,49 +13,6 @@ use crate::syntax::{Expr, ExprKind, Frame, Operator};
 use crate::types::Type;
 
 const DAY_SECONDS: i64 = DAY_MS / 1_000;
-
-/// Why a number must become an interval.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Need {
-    /// As a number, the value gives a wrong result.
-    Result,
-    /// As a number, the value gives the usual result in most cases. A query that continues an older one keeps the
-    /// number, and so its state.
-    Type,
-}
-
-/// What the planner writes where an earlier release has computed a wrong result.
-#[derive(PartialEq, Eq)]
-pub(in crate::plan) enum Rewrite {
-    /// `CONVERT_TZ(time, zone, 'UTC')`.
-    ConversionToUtc,
-    /// `ARRAY_CONCAT(a, b)`.
-    ArrayConcat,
-    /// `EPOCH(length) / 86400`.
-    EpochInDays,
-    /// `length * factor`, with the text of the factor.
-    Factor(String),
-}
-
-impl Rewrite {
-    /// Whether any part of these expressions has this form.
-    pub(in crate::plan) fn is_in(&self, expressions: &[Expr]) -> bool {
-        expressions.iter().flat_map(Expr::parts).any(|part| match (self, &part.kind) {
-            (Self::ConversionToUtc, ExprKind::Call { name, arguments, .. }) => {
-                name.is("CONVERT_TZ") && arguments.last().and_then(text_of) == Some("UTC")
-            }
-            (Self::ArrayConcat, ExprKind::Call { name, .. }) => name.is("ARRAY_CONCAT"),
-            (Self::EpochInDays, ExprKind::Binary { operator: Operator::Divide, left, right }) => {
-                matches!(&left.kind, ExprKind::Call { name, .. } if name.is("EPOCH"))
-                    && matches!(&right.kind, ExprKind::Number(digits) if digits.parse() == Ok(DAY_SECONDS))
-            }
-            (Self::Factor(factor), ExprKind::Binary { operator: Operator::Multiply, right, .. }) => {
-                right.to_string() == *factor
-            }
-            _ => false,
-        })
-    }
-}
 
 /// Makes a resolved value of `ORDER BY` sort intervals by their length, or warns. A document compares their months
 /// first. A persistent query keeps that order, so that its statement still fits the state that it has stored.
@@ -123,18 +78,15 @@ impl Walk<'_> {
             return (is_length || is_subtraction).then_some(Meaning::OtherUnit);
         }
         if is_length {
-            // Up to its hours, a length has the parts of the time that is so long after the start of 1970.
-            let is_right = matches!(part, "MILLISECOND" | "SECOND" | "MINUTE" | "HOUR");
-            self.use_as_interval(value, if is_right { Need::Type } else { Need::Result });
+            self.use_as_interval(value);
         }
         None
     }
 
     /// `AT TIME ZONE` turns a local time into a moment, and a moment into a local time.
     pub(super) fn convert_zone(&self, call: &mut Expr, time: Option<&Meaning>) -> Option<Meaning> {
-        if time.is_some_and(Meaning::is_local) && call.convert_from_local() {
-            let time = self.names.shown(call.children()[0]);
-            self.note(format!("AT TIME ZONE takes the local time {time} for a moment"), Rewrite::ConversionToUtc);
+        if time.is_some_and(Meaning::is_local) {
+            call.convert_from_local();
         }
         if time == Some(&Meaning::MixedTime) && call.clone().convert_from_local() {
             self.names.planner.notes.add_slip(format!(
@@ -204,7 +156,6 @@ impl Walk<'_> {
             }
             return None;
         }
-        self.note(format!("{} concatenates arrays as strings", self.names.shown(expr)), Rewrite::ArrayConcat);
         let span = expr.span;
         let arrays = expr.children().into_iter().zip(&types).map(|(operand, sql_type)| {
             let is_element = !matches!(sql_type, Type::Array(_) | Type::Json | Type::Null)
@@ -232,7 +183,6 @@ impl Walk<'_> {
         {
             let span = tested.expr.span;
             let day = Expr::new(ExprKind::Number(DAY_SECONDS.to_string()), span);
-            self.note(format!("{} is compared with days", self.names.shown(tested.expr)), Rewrite::EpochInDays);
             *tested.expr = trees::binary(Operator::Divide, Expr::call("EPOCH", vec![tested.expr.clone()], span), day);
         }
     }
@@ -240,7 +190,7 @@ impl Walk<'_> {
     /// Turns days into milliseconds. Other values stay.
     pub(super) fn count_milliseconds(&self, days: &mut Operand<'_>) {
         if days.meaning == Some(Meaning::Days) {
-            self.multiply(days, ExprKind::Number(DAY_MS.to_string()), Some("counts days, but is used as milliseconds"));
+            multiply(days, ExprKind::Number(DAY_MS.to_string()));
             days.meaning = Some(Meaning::Milliseconds);
         }
     }
@@ -248,30 +198,25 @@ impl Walk<'_> {
     /// Prepares a value for a context that reads a number as milliseconds.
     pub(super) fn measure(&self, value: &mut Operand<'_>) {
         match value.meaning {
-            Some(Meaning::Days | Meaning::OtherUnit) => self.use_as_interval(value, Need::Result),
+            Some(Meaning::Days | Meaning::OtherUnit) => self.use_as_interval(value),
             _ => self.read_as_times(value),
         }
     }
 
-    pub(super) fn use_as_interval(&self, length: &mut Operand<'_>, need: Need) {
+    pub(super) fn use_as_interval(&self, length: &mut Operand<'_>) {
         self.read_as_times(length);
-        let (unit, fault) = match (&length.meaning, need) {
-            (Some(Meaning::OtherUnit), _) => return self.warn_of_unit(length.expr, "milliseconds"),
-            (Some(Meaning::Days), _) => ("1 DAYS", Some("counts days, but is used as milliseconds")),
-            (_, Need::Result) => {
-                ("1 MILLISECONDS", Some("is a length in milliseconds, but is used as days or as a time"))
-            }
-            (_, Need::Type) if self.names.planner.notes.continues_older => return,
-            (_, Need::Type) => ("1 MILLISECONDS", None),
-        };
-        self.multiply_by_unit(length, unit, fault);
+        match length.meaning {
+            Some(Meaning::OtherUnit) => self.warn_of_unit(length.expr, "milliseconds"),
+            Some(Meaning::Days) => self.multiply_by_unit(length, "1 DAYS"),
+            _ => self.multiply_by_unit(length, "1 MILLISECONDS"),
+        }
     }
 
     /// `unit` is the text of an interval.
-    pub(super) fn multiply_by_unit(&self, length: &mut Operand<'_>, unit: &str, fault: Option<&str>) {
+    pub(super) fn multiply_by_unit(&self, length: &mut Operand<'_>, unit: &str) {
         let span = length.expr.span;
         let unit = Expr::call("INTERVAL", vec![Expr::new(ExprKind::String(unit.to_owned()), span)], span);
-        self.multiply(length, unit.kind, fault);
+        multiply(length, unit.kind);
         length.meaning = None;
     }
 
@@ -289,17 +234,9 @@ impl Walk<'_> {
             self.names.shown(length)
         ));
     }
+}
 
-    /// `fault` says what is wrong without the factor.
-    fn multiply(&self, value: &mut Operand<'_>, factor: ExprKind, fault: Option<&str>) {
-        let factor = Expr::new(factor, value.expr.span);
-        if let Some(fault) = fault {
-            self.note(format!("{} {fault}", self.names.shown(value.expr)), Rewrite::Factor(factor.to_string()));
-        }
-        *value.expr = trees::binary(Operator::Multiply, value.expr.clone(), factor);
-    }
-
-    fn note(&self, fault: String, rewrite: Rewrite) {
-        self.names.planner.notes.add_correction(fault, rewrite);
-    }
+fn multiply(value: &mut Operand<'_>, factor: ExprKind) {
+    let factor = Expr::new(factor, value.expr.span);
+    *value.expr = trees::binary(Operator::Multiply, value.expr.clone(), factor);
 }

@@ -2,9 +2,7 @@
 
 use super::Names;
 use crate::error::SqlError;
-use crate::functions::{
-    FunctionInfo, built_in, is_aggregate, is_built_in, is_of_first_release, needs_of, unknown_function,
-};
+use crate::functions::{FunctionInfo, built_in, is_aggregate, is_built_in, is_reserved_function, unknown_function};
 use crate::plan::catalog;
 use crate::plan::expressions::trees;
 use crate::plan::expressions::typing::Module;
@@ -45,7 +43,7 @@ impl Names<'_> {
     pub(super) fn function(&mut self, name: &Name) -> Result<Name, SqlError> {
         let exact = match self.spellings.get(&name.to_string()) {
             Some(exact) => exact.clone(),
-            None if is_of_first_release(&name.text) => name.text.to_ascii_uppercase(),
+            None if is_reserved_function(&name.text) => name.text.to_ascii_uppercase(),
             None => self.newer_function(name)?,
         };
         self.spellings.insert(name.to_string(), exact.clone());
@@ -55,7 +53,6 @@ impl Names<'_> {
     fn newer_function(&mut self, name: &Name) -> Result<String, SqlError> {
         let catalog = self.planner.catalog;
         let Some(declaration) = catalog::find_function(name, catalog)? else {
-            self.planner.notes.needs.borrow_mut().merge(needs_of(name));
             let is_known = is_built_in(&name.text) || name.is("GROUPING") || trees::is_quantifier(name);
             return is_known
                 .then(|| name.text.to_ascii_uppercase())

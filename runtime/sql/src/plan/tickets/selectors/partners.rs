@@ -5,8 +5,6 @@
 //!
 //! Not here: the plain `IN (SELECT …)`, which needs no join at all (`memberships`).
 
-use levada_model::Feature;
-
 use super::{Selection, Strength, rename_to_input};
 use crate::error::{Span, SqlError};
 use crate::once::{JoinResult, OnceJoin};
@@ -105,7 +103,6 @@ impl Selection<'_> {
                     terms.extend(self.list_term(sides, pair, needed, lists)?);
                 }
                 if !terms.is_empty() {
-                    self.planner.need(Feature::CurrentRows);
                     return Ok(Some(Derived { id: id.clone(), terms }));
                 }
             }

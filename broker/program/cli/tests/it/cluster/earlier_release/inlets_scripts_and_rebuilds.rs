@@ -167,11 +167,9 @@ async fn wait_for_totals(server: &Server) {
 
 /// The exchanges have read `prices`, which is complete, without a warning.
 async fn warn_of_wrong_results(server: &Server) {
-    for (table, warning) in [
-        ("stock", "stock lacks rows"),
-        ("shops", "shops has rows of two definitions of its query"),
-        ("shops", "the column twice is NULL"),
-    ] {
+    for (table, warning) in
+        [("shops", "shops has rows of two definitions of its query"), ("shops", "the column twice is NULL")]
+    {
         let printed = server.pipe(&["sql"], format!("SELECT * FROM {table}"));
         assert!(printed.err.contains(warning), "{printed:?}");
     }

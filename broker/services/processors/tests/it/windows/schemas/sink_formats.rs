@@ -1,9 +1,6 @@
 //! `sink.format`, the warning of a definition without it, and dry runs that show what is stored.
 
-use std::assert_matches;
-
-use levada_harness::Cluster;
-use levada_model::{Feature, WarningCode};
+use levada_model::WarningCode;
 use levada_processors::ProcessorDryRun;
 
 use super::super::stateful::json_module;
@@ -157,21 +154,4 @@ async fn a_dry_run_names_the_outputs_that_the_definition_of_a_stateful_module_la
     let tried = broker.try_out(&json!({"stateful": stateful})).await;
     assert_eq!(tried.missing_outputs.iter().collect::<Vec<_>>(), ["strong", "weak"]);
     assert_eq!((tried.rows.len(), tried.failed.len()), (1, 3));
-}
-
-#[test]
-fn the_format_waits_for_the_upgrade_of_all_nodes() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level = Feature::SinkFormats.level() - u32::from(node == 1);
-        });
-        let cluster = cluster.await;
-        let engine = cluster.node(2);
-        for topic in ["in", "out"] {
-            create(&engine, topic, 1, &[]).await;
-        }
-        let result = engine.processors.put_processor(&me(), &called(P), parsed(&setting_five(Some("json")))).await;
-        assert_matches!(&result, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/format");
-        put(&engine, parsed(&setting_five(None))).await;
-    });
 }

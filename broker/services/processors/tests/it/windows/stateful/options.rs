@@ -1,10 +1,7 @@
 //! The options `sorted`, `shared_time` and `state_bytes_max` of a stateful module.
 
-use std::assert_matches;
-
-use levada_harness::{Cluster, eventually};
+use levada_harness::eventually;
 use levada_history::Dice;
-use levada_model::{Feature, OlderNode};
 
 use super::super::cluster;
 use super::*;
@@ -287,19 +284,5 @@ fn a_standby_continues_with_a_state_of_a_mib() {
         cluster::process(&engine, vec![event("a", 10)]).await;
         assert_eq!(info(&engine).await.tasks[0].restored_bytes, 0);
         assert_eq!(out(&engine, "out", 0).await, ["0".to_owned(), MIB.to_string()]);
-    });
-}
-
-#[test]
-fn each_option_waits_for_the_upgrade_of_all_nodes() {
-    simulate(7, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = Feature::StatefulOptions.level() - u32::from(node == 1);
-        });
-        let cluster = cluster.await;
-        for spec in [running(sorted(0, scripted())), running(shared(scripted())), large()] {
-            let refused = cluster.node(2).processors.put_processor(&me(), &called(P), spec).await;
-            assert_matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node, .. })) if node == cluster.id(1));
-        }
     });
 }

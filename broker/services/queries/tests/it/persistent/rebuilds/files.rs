@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_api::{ChangeAction, SqlPlan};
 use levada_metadata::Command;
-use levada_model::{FEATURE_LEVEL, Feature, TopicConfig};
+use levada_model::TopicConfig;
 use levada_processors::StatementChange;
 use levada_queries::ApplyError;
 use serde_json::value::to_raw_value;
@@ -97,20 +97,6 @@ fn an_unreadable_definition_stops_all_pruning_even_if_the_caller_may_not_see_it(
             let error = node.queries.apply(&stranger, request).await.expect_err("it is refused");
             assert_says(error, "the definition of an object that you may not see");
         }
-    });
-}
-
-#[test]
-fn beside_an_older_node_a_name_is_refused_before_any_change() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { Feature::ProjectNames.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        let node = cluster.node(2);
-        assert_says(refusal(&node, named("shop", DECLARED)).await, "projects with a name");
-        assert!(node.processors.engine().image().declarations.is_empty());
-        finish(&node, apply_request(DECLARED)).await;
     });
 }
 

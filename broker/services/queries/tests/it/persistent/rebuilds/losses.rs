@@ -1,12 +1,8 @@
 //! What a rebuild must show before it replaces rows: that its sources are whole, that its queries work, and that the
 //! disks have room.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-
 use levada_engine::{AlterTopic, Watermarks};
 use levada_harness::create;
-use levada_model::{FEATURE_LEVEL, Feature};
 
 use super::*;
 
@@ -77,28 +73,6 @@ fn a_source_that_was_created_again_is_a_loss() {
             assert_says(node.error(statement).await, "its source ev was deleted and created again");
         }
         node.sql("REBUILD totals ACCEPT LOSS OF totals; REBUILD totals").await;
-    });
-}
-
-#[test]
-fn a_query_of_an_older_release_loses_the_rows_of_a_source_that_is_created_again_after_the_upgrade() {
-    simulate(1, async {
-        let level = Arc::new(AtomicU32::new(Feature::SourceStarts.level() - 1));
-        let shared = level.clone();
-        let cluster =
-            Cluster::start_with(1, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed));
-        let cluster = cluster.await;
-        cluster.node(1).sql(&format!("{ORDERS}; {PAID}; SELECT * FROM paid")).await;
-        let refusal = cluster.node(1).error("REBUILD paid ACCEPT REPEATS ACCEPT ERRORS OF paid").await;
-        assert_says(refusal, "ACCEPT ERRORS");
-        level.store(FEATURE_LEVEL, Ordering::Relaxed);
-        cluster.stop(1).await;
-        cluster.restart(1).await;
-        let node = cluster.node(1);
-        node.processors.engine().wait_for_image(|image| image.nodes.has(Feature::SourceStarts)).await;
-        node.delete_topic(&me(), &name("orders")).await.expect("it is deleted");
-        create(&node, "orders", 1, &[]).await;
-        assert_says(node.error("REBUILD paid ACCEPT REPEATS").await, "its source orders was deleted and created again");
     });
 }
 

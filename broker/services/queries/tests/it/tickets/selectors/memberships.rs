@@ -4,15 +4,13 @@
 use std::time::Duration;
 
 use levada_api::{NamedQuery, SqlRequest};
-use levada_engine::TicketScope;
-use levada_harness::{me, pass, simulate};
-use levada_model::Feature;
+use levada_harness::{me, pass};
 use levada_soak::quick_or_full;
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
 use super::{OF_PAGE, lines_of, run, run_as, ticket_query};
-use crate::support::{Cluster, Node, on_one_node, rows_of, sql_request, warnings_of};
+use crate::support::{Node, on_one_node, rows_of, sql_request, warnings_of};
 
 const KINDS: [&str; 2] = ["STREAM posts (id INT KEY,", "TABLE posts (id INT PRIMARY KEY,"];
 
@@ -258,39 +256,6 @@ fn the_maker_is_warned_of_a_customer_s_query_that_reads_all_rows_and_of_a_join_w
             let lines = lines_of(&mut run(&node, &text).await.expect(&text), &text).await;
             assert!(lines.iter().any(|line| line["warnings"] == json!([])), "{text}: {lines:?}");
         }
-    });
-}
-
-#[test]
-fn what_an_older_node_would_reject_waits_for_the_upgrade() {
-    simulate(1, async {
-        let level = Feature::CurrentRows.level() - 1;
-        let cluster = Cluster::start_with(1, move |_, options| options.cluster.feature_level = level).await;
-        let node = cluster.node(1);
-        declare(&node, KINDS[0]).await;
-        let current = "SELECT u.n FROM posts p JOIN people FOR CURRENT ROWS u ON u.id = p.author";
-        for start in ["CREATE VIEW stored AS", "CREATE TABLE stored AS"] {
-            let error = node.error(&format!("{start} {current}")).await.to_string();
-            assert!(error.contains("older version"), "{start}: {error}");
-        }
-        for (text, is_new) in [
-            (current, true),
-            ("SELECT p.n FROM posts p JOIN members b ON b.room = p.room WHERE b.member = ?", true),
-            ("SELECT n FROM posts WHERE room IN (SELECT room FROM members WHERE member = ? AND room = $)", true),
-            ("SELECT n FROM posts WHERE room IN (SELECT room FROM members WHERE member = ?) AND room = $", false),
-            ("SELECT p.n FROM posts p JOIN rooms r ON r.id = p.room WHERE p.team = ? AND r.team = ?", false),
-        ] {
-            let error = node.queries.check_ticket_query(&me(), &ticket_query(text)).await.err();
-            assert_eq!(
-                error.map(|error| error.to_string().contains("older version")),
-                is_new.then_some(true),
-                "{text}"
-            );
-        }
-        let mut scope = TicketScope::default();
-        scope.rights.queries.insert("long".to_owned(), ticket_query(&format!("SELECT 1{}", " ".repeat(8_000))).into());
-        let error = node.create_ticket(&me(), scope, 1_000).await.expect_err("it needs compression");
-        assert!(error.to_string().contains("older version"), "{error}");
     });
 }
 

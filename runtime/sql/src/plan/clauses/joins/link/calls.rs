@@ -1,7 +1,6 @@
 //! Calls of modules in `ON`. A join calls none itself, so each call is a step of one side, or follows the join.
 
 use levada_api::JoinKindWord;
-use levada_model::Feature;
 
 use super::{Link, Side};
 use crate::error::SqlError;
@@ -88,7 +87,6 @@ impl Link {
         if computed.is_empty() {
             return Ok(rows);
         }
-        names.planner.need(Feature::FunctionPlaces);
         let mut outputs = Outputs::of_columns(&rows.columns)?;
         computed.into_iter().try_for_each(|(name, value)| outputs.push(name, value))?;
         rows.select(Vec::new(), outputs, names)
