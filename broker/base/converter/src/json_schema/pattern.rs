@@ -113,7 +113,7 @@ impl Pattern {
 }
 
 impl Linear {
-    /// Returns `None` if the pattern needs backtracking or more memory. Stored schemas depend on this: see `released`.
+    /// Returns `None` if the pattern needs backtracking or more memory.
     fn compile(text: &str, bytes_max: usize) -> Option<Self> {
         let mut translated = jsonschema_regex::to_rust_regex(text).ok()?;
         match jsonschema_regex::search_form(text, &translated) {
