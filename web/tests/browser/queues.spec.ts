@@ -228,14 +228,14 @@ test('a dead letter returns to its queue alone, and the dialog names who else wo
   await page.goto('/ui/dead-letters');
   await expect(page.locator('h1')).toHaveText('1 dead letter waits for a redrive');
   await page.getByRole('button', { name: 'Redrive' }).click();
-  const alone = page.getByLabel('dead letters only to that queue');
+  const target = page.getByLabel('Target topic');
   const warning = page.getByRole('note', { name: 'Warning' });
-  await alone.uncheck();
+  await target.fill('jobs');
   await expect(warning).toContainText('these readers get them twice: queue shipping');
   await expect(page.getByRole('button', { name: 'Start redrive anyway' })).toBeEnabled();
   await expectAccessible(page);
 
-  await alone.check();
+  await target.clear();
   await expect(page.getByText('1 record will go to the queue mail alone.')).toBeVisible();
   await expect(warning).toBeHidden();
   await page.getByRole('button', { name: 'Start redrive' }).click();
@@ -256,7 +256,7 @@ test('the owner of a result accepts that it counts a redriven record twice', asy
     ['group', 'mail'],
   ];
   await broker.produce('jobs.dead-letter', [{ value: 1, headers }]);
-  await broker.request('POST', '/v1/topics/jobs.dead-letter/redrive', {});
+  await broker.request('POST', '/v1/topics/jobs.dead-letter/redrive', { force: true });
 
   await page.goto('/ui/topics/copies');
   const warning = page.getByRole('note', { name: 'Warning' });

@@ -24,11 +24,15 @@ pub struct Redrive {
     /// Skips dead letters that have already been redriven this many times. Defaults to 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_redrives: Option<u32>,
-    /// Sends all dead letters to this topic instead of their original topics.
+    /// Sends all dead letters to this topic instead of their original topics or queues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// If true, a dead letter from a queue or webhook returns only to that queue, and nothing is stored again. The
-    /// original record must still be in the topic. Cannot be combined with `to`.
+    /// Allows the redrive to store a record a second time, and to write a key of a table, which may have a newer row.
+    /// Without it, the redrive refuses such a dead letter.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+    /// Not needed: a dead letter from a queue or webhook returns to that queue by default. Cannot be combined with `to`
+    /// or `force`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub to_queue: bool,
     /// Where to start in partitions without committed progress: `earliest`, `latest`, `time:MS` or `time:DATE`.
@@ -71,13 +75,13 @@ pub struct RedriveReport {
     pub lost: Vec<RedriveRange>,
     /// The offsets that the run has not reached yet; empty when the run is complete.
     pub remaining: Vec<RedriveRange>,
-    /// The readers that receive one of these records twice, such as `queue shipping`. The reader that rejected the
-    /// record is not included.
+    /// The readers that receive one of these records twice, such as `queue shipping`, or that would with
+    /// `force`. The reader that rejected the record is not included.
     #[serde(default)]
     #[schema(required = true)]
     pub readers: Vec<String>,
-    /// Warnings about which topics receive records a second time, who reads them twice, and how to avoid the
-    /// duplicates.
+    /// What `force` has allowed: which topics receive records a second time, who reads them twice, and which tables
+    /// may lose newer rows.
     #[serde(default)]
     #[schema(required = true)]
     pub warnings: Vec<String>,
@@ -127,7 +131,7 @@ pub enum RedriveOutcome {
     WouldBeSent,
     /// The dead letter cannot be sent back, and the run continues after it.
     Skipped,
-    /// The target topic or queue rejected the dead letter. The run stops here for this partition.
+    /// The target topic or queue rejected the dead letter, or it needs `force`. The run stops here for this partition.
     Refused,
 }
 

@@ -14,9 +14,6 @@ pub enum RedriveError {
     /// The target is the topic of the dead letters.
     #[error("expected another topic than that of the dead letters")]
     SameTopic,
-    /// The request has two targets.
-    #[error("a dead letter returns either to its queue or to a topic: remove to or to_queue")]
-    TwoTargets,
     /// The request needs a target: only the headers say where the dead letters come from.
     #[error(
         "name the topic that gets the dead letters: their topic is not named TOPIC.dead-letter, and no processor names \

@@ -17,8 +17,6 @@
   let rate = $state(50);
   let maxRedrives = $state<number | null>(3);
   let target = $state('');
-  /** Whether to redrive to the queue. Until the user chooses, the dead letters decide. */
-  let toQueue = $state<boolean>();
   let includeOld = $state(false);
   let progress = $state<{ sent: number; unsent: number; left: number; notes: string[] }>();
   let closed = false;
@@ -26,10 +24,9 @@
   const options = $derived({
     max_redrives: maxRedrives ?? undefined,
     to: target || undefined,
-    to_queue: target ? false : toQueue,
     from: includeOld ? 'earliest' : undefined,
   });
-  const preview = new Resource((signal) => choose(options, signal));
+  const preview = new Resource((signal) => rehearse(options, signal));
   // The user starts only what the preview has shown.
   const plan = $derived(!preview.error && preview.value?.options === options ? preview.value : undefined);
   const run = new Action();
@@ -41,30 +38,20 @@
   }
 
   /**
-   * Previews the redrive. It prefers returning the dead letters to their queue, which causes no duplicates.
-   */
-  async function choose(options: Schemas['Redrive'], signal: AbortSignal) {
-    if (options.to_queue !== false) {
-      const alone = await rehearse({ ...options, to_queue: true }, signal);
-      if (options.to_queue ?? alone.results.some(({ queue }) => queue)) return { ...alone, options };
-    }
-    return { ...(await rehearse({ ...options, to_queue: undefined }, signal)), options };
-  }
-
-  /**
    * Dry-runs the redrive over all dead letters, since even the last one can be the first that a reader gets
-   * twice.
+   * twice. The warnings say what needs the user's consent.
    */
-  async function rehearse(body: Schemas['Redrive'], signal: AbortSignal) {
+  async function rehearse(options: Schemas['Redrive'], signal: AbortSignal) {
+    const dryRun = { ...options, force: true, dry_run: true };
     const reports: Schemas['RedriveReport'][] = [];
     let remaining: Schemas['RedriveRange'][] = [];
     do {
-      const report: Schemas['RedriveReport'] = await request({ ...body, dry_run: true, remaining });
+      const report: Schemas['RedriveReport'] = await request({ ...dryRun, remaining });
       reports.push(report);
       remaining = report.remaining;
     } while (remaining.length > 0 && !signal.aborted);
     return {
-      body,
+      options,
       results: reports.flatMap(({ results }) => results),
       warnings: [...new Set(reports.flatMap(({ warnings }) => warnings))],
     };
@@ -72,7 +59,8 @@
 
   async function redrive() {
     progress = { sent: 0, unsent: 0, left: 1, notes: [] };
-    const body: Schemas['Redrive'] = { ...plan?.body, rate, wait_ms: 1000 };
+    const force = Boolean(plan?.warnings.length);
+    const body: Schemas['Redrive'] = { ...plan?.options, force, rate, wait_ms: 1000 };
     while (!closed && progress.left > 0) {
       const { results, lost, remaining } = await request(body);
       const unsent = results.filter(({ outcome }) => outcome === 'skipped' || outcome === 'refused');
@@ -129,17 +117,8 @@
         <input type="number" min="1" bind:value={maxRedrives} />
       </Field>
       <Field label="Target topic">
-        <input placeholder="The topic that each record comes from" bind:value={target} />
+        <input placeholder="The queue or topic that each record comes from" bind:value={target} />
       </Field>
-      {#if !target && (toQueue !== undefined || preview.error || preview.value?.body.to_queue)}
-        <label class="check">
-          <input
-            type="checkbox"
-            checked={toQueue ?? true}
-            onchange={({ currentTarget }) => (toQueue = currentTarget.checked)}
-          /> Return a queue's dead letters only to that queue
-        </label>
-      {/if}
       {#if includeOld || preview.error?.at('/from')}
         <label class="check">
           <input type="checkbox" bind:checked={includeOld} /> Also send old dead letters, which may have been sent

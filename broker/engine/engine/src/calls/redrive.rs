@@ -1,4 +1,4 @@
-//! Redrive: sends dead letters back to the topics that they come from. It reads and produces as the caller.
+//! Redrive: sends dead letters back to the queues or topics that they come from. It reads and produces as the caller.
 //!
 //! The committed offsets of a group keep the progress. If they were not committed, idempotency keys prevent that a dead
 //! letter is stored twice. No grant on the topic's prefix matches that group, so changing the progress needs the
@@ -113,16 +113,9 @@ impl<'a> Run<'a> {
         if request.to.as_ref() == Some(topic) {
             return Err(RedriveError::SameTopic);
         }
-        if request.to_queue && request.to.is_some() {
-            return Err(RedriveError::TwoTargets);
-        }
         let group = GroupName::new(&redrive_group(topic.as_str()))?;
         let described = engine.inspect_topic(who, topic).await?;
         let origins = Origins::of(topic, &engine.parts.context.metadata.image(), &engine.parts.context.access);
-        // The run would skip all dead letters, and commit its progress after them.
-        if origins.is_empty() && request.to.is_none() && !request.to_queue {
-            return Err(RedriveError::UnknownOrigin);
-        }
         let committed = match engine.parts.groups.offsets(&group).await {
             Err(GroupError::NotFound(_)) => Vec::new(),
             offsets => offsets?,
@@ -293,11 +286,16 @@ impl<'a> Run<'a> {
             redrive_count: None,
             reason: None,
         };
+        let queue = self.queue_of(&record).await?;
+        // The run would skip all dead letters, and commit its progress after them.
+        if queue.is_none() && !self.knows_target() {
+            return Err(RedriveError::UnknownOrigin.into());
+        }
         let letter = match self.request.check_letter(&record) {
             Ok(headers) => Letter { partition, offset, record, headers },
             Err(reason) => return Ok(RedriveResult { reason: Some(reason), ..result }),
         };
-        result.outcome = match self.send_letter(&letter, inlets, &mut result).await {
+        result.outcome = match self.send_letter(&letter, queue, inlets, &mut result).await {
             Ok(outcome) => outcome,
             Err(error) => {
                 result.reason = Some(error.refusal().ok_or(error)?);
@@ -314,15 +312,16 @@ impl<'a> Run<'a> {
     async fn send_letter<E: RedriveFailure>(
         &mut self,
         letter: &Letter,
+        queue: Option<(GroupName, TopicName)>,
         inlets: Option<&dyn InletDoor<E>>,
         result: &mut RedriveResult,
     ) -> Result<RedriveOutcome, E> {
-        if self.request.to_queue
-            && let Some((queue, source)) = self.queue_of(letter).await?
+        if let Some((queue, source)) = queue
+            && let Some(outcome) = self.return_to_queue(letter, &queue, &source, result).await?
         {
-            return Ok(self.return_to_queue(letter, &queue, &source, result).await?);
+            return Ok(outcome);
         }
-        if self.origins.is_empty() && self.request.to.is_none() {
+        if !self.knows_target() {
             return Err(RedriveError::UnknownOrigin.into());
         }
         let to = match self.request.target(&self.topic.name, &self.origins, &letter.headers) {
@@ -352,10 +351,8 @@ impl<'a> Run<'a> {
     ) -> Result<RedriveOutcome, RedriveError> {
         result.redrive_count = Some(letter.headers.redrive_count + 1);
         let repeat = self.find_repeat(letter, to).await?;
-        if self.request.to_queue && repeat.is_some() {
-            result.reason = Some(format!(
-                "it is not a queue's dead letter, so {to} would get its record a second time: send it without to_queue"
-            ));
+        if let Some(reason) = self.refusal(letter, to, repeat.as_ref()) {
+            result.reason = Some(reason);
             return Ok(RedriveOutcome::Refused);
         }
         if self.request.dry_run {
@@ -391,6 +388,11 @@ impl<'a> Run<'a> {
             ticks.tick().await;
         }
         self.engine.authorize(self.who, Operation::Read, Resource::Topic(&self.topic.name)).map_err(denied)
+    }
+
+    /// Whether the request or the metadata name a topic that may get records.
+    fn knows_target(&self) -> bool {
+        self.request.to.is_some() || !self.origins.is_empty()
     }
 
     /// Whether the progress was after this dead letter when the request began.

@@ -31,22 +31,23 @@ const RETRY_FOR: Duration = Duration::from_secs(30);
   levada dlq redrive orders.dead-letter --dry-run
   levada dlq redrive orders.dead-letter --max 1
   levada dlq redrive orders.dead-letter --rate 50/s
-  levada dlq redrive jobs.dead-letter --to-queue
+  levada dlq redrive orders.dead-letter --yes
 
-A dead letter becomes a new record of its original topic, with the original key, value, headers and timestamp. The header \
+The dead letter of a queue or webhook returns to that queue alone. Any other becomes a new record of its original topic, with the \
+original key, value, headers and timestamp. The header \
 `redrive_count` counts how often it was sent back. Dead letters that arrive during the run wait for the next run. The command \
 skips a record without the header `original_topic`, and one that was sent back --max-redrives times. Without --to, a dead \
 letter goes only to T if it is in T.dead-letter, or to a source of a processor that names its topic; others are skipped.
 
-All other readers of that topic then get the record twice. The command names them, and asks first if it has a terminal. With \
---to-queue, the dead letter of a queue or webhook returns to that queue alone. A dead letter that is a whole request to an inlet \
+If that stores a record a second time, or can overwrite a newer row of a table, the command asks first. Without a terminal, it \
+refuses such a dead letter unless you pass --yes. A dead letter that is a whole request to an inlet \
 passes through that inlet again.
 
 The committed offsets of the group `redrive.TOPIC` keep the progress, and the next run continues there. To send dead letters \
 again, use `levada group reset redrive.TOPIC --topic TOPIC:PARTITION --to OFFSET`. Those that were sent within the last day are \
 not stored again, but reported as already sent.
 
-The broker deletes these offsets 7 days after the last run. If they are missing and there are dead letters older than a day, the \
+If these offsets are missing and there are dead letters older than a day, the \
 command stops, because they may have been sent before; --from then says where to start. If a topic rejects a dead letter, the run \
 of that partition ends and the exit code is 1.")]
 pub(crate) struct RedriveCommand {
@@ -61,12 +62,11 @@ pub(crate) struct RedriveCommand {
     /// Skip dead letters that have already been redriven this many times.
     #[arg(long, value_name = "TIMES", default_value_t = REDRIVES_DEFAULT)]
     max_redrives: u32,
-    /// Send all dead letters to this topic instead of their original topics.
+    /// Send all dead letters to this topic instead of their original topics or queues.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// Return the dead letters of a queue or webhook only to their queue, so that the topic's other consumers do not
-    /// receive them again.
-    #[arg(long, conflicts_with = "to")]
+    /// Never store a record a second time, even with --yes.
+    #[arg(long, conflicts_with = "to", hide = true)]
     to_queue: bool,
     /// Where to start in partitions without committed offsets: `earliest`, `latest`, a date or `time:MS`. [default:
     /// earliest, if all their dead letters are less than a day old]
@@ -75,7 +75,7 @@ pub(crate) struct RedriveCommand {
     /// Only show what would be sent.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation if the redrive stores records a second time.
+    /// Allow the redrive to store records a second time, and to overwrite the rows of a table, without asking.
     #[arg(long, short)]
     yes: bool,
 }
@@ -96,12 +96,14 @@ pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: P
     client.topic(&topic).await?;
     let max_redrives = Some(max_redrives);
     let wait_ms = Some(WAIT_MS);
-    let mut request = Redrive { max, rate, max_redrives, to, to_queue, from, dry_run, wait_ms, remaining: None };
+    let force = yes && !to_queue;
+    let mut request = Redrive { max, rate, max_redrives, to, force, to_queue, from, dry_run, wait_ms, remaining: None };
     let mut warnings = BTreeSet::new();
-    if !dry_run && !yes && io::stdin().is_terminal() {
+    if !dry_run && !yes && !to_queue && io::stdin().is_terminal() {
         warn_ahead(client, &topic, &request, &mut warnings).await?;
+        request.force = !warnings.is_empty();
         let question = Question::new("Send the dead letters back?", Vec::new());
-        anyhow::ensure!(warnings.is_empty() || question.ask().await?, "nothing was sent");
+        anyhow::ensure!(!request.force || question.ask().await?, "nothing was sent");
     }
     let mut summary = Summary::default();
     let mut shutdown = Shutdown::listen()?;
@@ -132,14 +134,14 @@ pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: P
     Ok(if refused == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Prints the warnings of a whole dry run.
+/// Prints what a whole run would need consent for.
 async fn warn_ahead(
     client: &Client,
     topic: &str,
     request: &Redrive,
     printed: &mut BTreeSet<String>,
 ) -> anyhow::Result<()> {
-    let mut request = Redrive { dry_run: true, wait_ms: None, ..request.clone() };
+    let mut request = Redrive { force: true, dry_run: true, wait_ms: None, ..request.clone() };
     loop {
         let report = client.redrive(topic, &request, RETRY_FOR).await.map_err(with_hint)?;
         warn(&report, printed);

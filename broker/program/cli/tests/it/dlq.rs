@@ -23,7 +23,7 @@ fn server() -> Server {
 }
 
 fn redrive(server: &Server, args: &[&str]) -> Vec<Value> {
-    let args = [&["dlq", "redrive", TOPIC, "--output", "json"], args].concat();
+    let args = [&["dlq", "redrive", TOPIC, "--yes", "--output", "json"], args].concat();
     server.levada(&args).json().as_array().expect("a list").clone()
 }
 
@@ -146,7 +146,7 @@ fn a_dead_letter_is_stored_once_even_if_the_progress_was_lost() {
     assert_eq!(records(&server, "orders").len(), 2);
     reset_redrive_group(&server);
     write_letter(&server, "k", "3", &["original_offset=9"]);
-    let printed = server.levada(&["dlq", "redrive", TOPIC]);
+    let printed = server.levada(&["dlq", "redrive", TOPIC, "--yes"]);
     assert!(printed.err.contains("1 sent back, 2 already sent before, 0 skipped, 0 rejected"), "{printed:?}");
     let text = printed.ok();
     let lines: Vec<_> = text.lines().collect();
@@ -199,7 +199,7 @@ fn dead_letters_that_would_return_for_ever_are_skipped() {
     server.pipe(&["produce", TOPIC, "--header", &format!("original_topic={TOPIC}")], "2\n").ok();
     server.pipe(&["produce", TOPIC], "3\n").ok();
     write_letter(&server, "k", "4", &["redrive_count=2"]);
-    let text = server.levada(&["dlq", "redrive", TOPIC]);
+    let text = server.levada(&["dlq", "redrive", TOPIC, "--yes"]);
     assert!(text.err.contains("1 sent back, 3 skipped, 0 rejected"), "{text:?}");
     let text = text.ok();
     let lines: Vec<_> = text.lines().collect();
@@ -364,8 +364,14 @@ fn a_record_that_always_fails_becomes_a_dead_letter_and_is_processed_after_a_red
     let expected = "WARN dead letter of orders 0:1 error=\"unknown letter ü\" group=shop attempts=3";
     assert!(line.contains(expected) && line.ends_with("key=\"8\" value={\"n\":1,\"umlaut\":true}"), "{line}");
 
+    let refused = server.levada(&["dlq", "redrive", "orders.dead-letter"]);
+    assert!(refused.out.contains("a second time") && refused.out.contains("--yes"), "{refused:?}");
+    refused.failed(1);
+    server.levada(&["dlq", "redrive", "orders.dead-letter", "--to-queue", "--yes"]).failed(1);
+    assert_eq!(records(&server, "orders").len(), 3);
+
     // The handler still fails, and the new dead letter counts the redrive.
-    server.levada(&["dlq", "redrive", "orders.dead-letter"]).ok();
+    server.levada(&["dlq", "redrive", "orders.dead-letter", "--yes"]).ok();
     let mut shop = Shop::open(&server, broken);
     shop.work(1);
     shop.member.leave();
@@ -373,7 +379,7 @@ fn a_record_that_always_fails_becomes_a_dead_letter_and_is_processed_after_a_red
     let letters = server.levada(&["dlq", "show", "orders.dead-letter", "--output", "json"]).json();
     assert_eq!((&letters[1]["redrive_count"], &letters[1]["original_offset"]), (&1.into(), &3.into()));
 
-    let printed = server.levada(&["dlq", "redrive", "orders.dead-letter"]);
+    let printed = server.levada(&["dlq", "redrive", "orders.dead-letter", "--yes"]);
     assert!(printed.err.contains("1 sent back, 0 skipped, 0 rejected"), "{printed:?}");
     let mut shop = Shop::open(&server, fixed);
     shop.work(1);

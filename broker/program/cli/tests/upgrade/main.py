@@ -115,7 +115,7 @@ class Upgrade:
         cluster.run(self.new, "topic create tips.dead-letter")
         letter = {"value": {"n": 2}, "headers": [["original_topic", "tips"]]}
         cluster.request(cluster.operator_token, "topics/tips.dead-letter/records", {"records": [letter]}, "letter")
-        cluster.run(self.new, "dlq redrive tips.dead-letter")
+        cluster.run(self.new, "dlq redrive tips.dead-letter --yes")
         self.run_sql("CREATE OR REPLACE STREAM tips_copy AS SELECT n * 10 AS n FROM tips; REBUILD tips_copy ACCEPT REPEATS")
         assert_has_each_once(cluster, "tips_copy", [{"n": 10}, {"n": 20}])
 

@@ -10,9 +10,7 @@ impl From<RedriveError> for ProblemResponse {
     fn from(error: RedriveError) -> Self {
         let detail = error.to_string();
         Self(match error {
-            RedriveError::SameTopic | RedriveError::TwoTargets | RedriveError::UnknownOrigin => {
-                invalid_field("/to", detail)
-            }
+            RedriveError::SameTopic | RedriveError::UnknownOrigin => invalid_field("/to", detail),
             RedriveError::GroupName(error) => group_name(&error),
             RedriveError::UnknownProgress(_) => {
                 invalid_field("/from", format!("{detail}. Choose earliest to send them all, or time:MS or latest"))

@@ -28,7 +28,9 @@ async fn store_letters(harness: &Harness, partition: u32, origins: &[&str]) {
     produce(harness, "dead", json!({ "records": records.collect::<Value>() }).to_string()).await.expect(200);
 }
 
-async fn report(harness: &Harness, body: Value) -> Value {
+/// The broker cannot tell whether `t` has stored the records of these dead letters, so the request gives its consent.
+async fn report(harness: &Harness, mut body: Value) -> Value {
+    body["force"] = true.into();
     redrive(harness, "dead", body).await.expect(200).json()
 }
 

@@ -54,7 +54,8 @@ impl Teams {
     }
 
     /// The outcomes of the operator's redrive.
-    async fn redrive(&self, topic: &str, body: Value) -> Vec<Value> {
+    async fn redrive(&self, topic: &str, mut body: Value) -> Vec<Value> {
+        body["force"] = true.into();
         let report = redrive(&self.broker, topic, body).await.expect(200).json();
         report["results"].as_array().expect("a list").iter().map(|result| result["outcome"].clone()).collect()
     }

@@ -86,14 +86,17 @@ class Writers:
     def redrive(self) -> None:
         for (name, offset), record in list(self.letters.items()):
             request = {"remaining": [{"partition": 0, "from": offset, "to": offset + 1}]}
-            dry_run = self.site.request("POST", f"v1/topics/{name}.dead-letter/redrive", request | {"dry_run": True})
-            report = self.site.request("POST", f"v1/topics/{name}.dead-letter/redrive", request)
+            path = f"v1/topics/{name}.dead-letter/redrive"
+            report = self.site.request("POST", path, request)
+            needs_consent = any("give your consent" in result.get("reason", "") for result in report["results"])
+            if needs_consent:
+                report = self.site.request("POST", path, request | {"force": True})
             if [result["outcome"] for result in report["results"]] != ["sent"]:
                 continue
             del self.letters[name, offset]
             newest = self.oracle.current_records(name).get(record.k)
-            if self.oracle.project.sources[name].is_table and newest and newest.n > record.n and not dry_run.get("warnings"):
-                raise Failure("a redrive overwrites a newer row without a warning", name, [f"{record} follows {newest}"])
+            if self.oracle.project.sources[name].is_table and newest and newest.n > record.n and not needs_consent:
+                raise Failure("a redrive overwrites a newer row without consent", name, [f"{record} follows {newest}"])
             self.oracle.append([record])
 
     def _by_source(self, step: Write, is_table: bool) -> list[tuple[Source, list[Item]]]:

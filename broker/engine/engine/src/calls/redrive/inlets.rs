@@ -33,6 +33,10 @@ impl Run<'_> {
             return Ok(skip(result, format!("it is a whole request, and {source} has no inlet {inlet} that reads it")));
         };
         result.redrive_count = Some(letter.headers.redrive_count + 1);
+        if let Some(reason) = self.refusal(letter, &to, None) {
+            result.reason = Some(reason);
+            return Ok(RedriveOutcome::Refused);
+        }
         self.note_stored(letter, &to, None);
         if self.request.dry_run {
             return Ok(RedriveOutcome::WouldBeSent);

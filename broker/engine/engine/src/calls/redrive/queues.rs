@@ -6,7 +6,8 @@ use levada_coordinator::ReturnedRecord;
 use levada_engine_errors::RedriveError;
 use levada_extension::TopicPartition;
 use levada_log::RecordRef;
-use levada_model::{GroupName, Operation, Resource, TopicName};
+use levada_model::dead_letter::DeadLetter;
+use levada_model::{GroupName, Operation, Record, Resource, TopicName};
 use levada_reads::key_hash;
 use levada_running_coordinators::queue_result;
 
@@ -14,40 +15,44 @@ use super::{Letter, Original, Run, denied};
 use crate::topics::KnownReader;
 
 impl Run<'_> {
-    /// The queue that a dead letter names, with the original topic, if that queue reads the topic.
-    pub(super) async fn queue_of(&mut self, letter: &Letter) -> Result<Option<(GroupName, TopicName)>, RedriveError> {
-        let Ok(source) = TopicName::new(&letter.headers.original_topic) else { return Ok(None) };
-        let Some(Ok(group)) = letter.headers.group.as_deref().map(GroupName::new) else { return Ok(None) };
+    /// The queue that a dead letter names, with the original topic, if that queue reads the topic and the request names
+    /// no other target.
+    pub(super) async fn queue_of(&mut self, letter: &Record) -> Result<Option<(GroupName, TopicName)>, RedriveError> {
+        if self.request.to.is_some() {
+            return Ok(None);
+        }
+        let Some(headers) = DeadLetter::parse(&letter.headers) else { return Ok(None) };
+        let Ok(source) = TopicName::new(&headers.original_topic) else { return Ok(None) };
+        let Some(Ok(group)) = headers.group.as_deref().map(GroupName::new) else { return Ok(None) };
         let readers = self.readers_of(&source).await?;
         let is_queue = readers.contains(&KnownReader::Queue(group.clone()))
             || readers.contains(&KnownReader::Webhook(group.clone()));
         Ok(is_queue.then_some((group, source)))
     }
 
-    /// Returns a dead letter to its queue. Needs the permissions of a reset, which can also redeliver a record.
+    /// Returns a dead letter to its queue; `None` if the topic no longer has its record. Needs the permissions of a
+    /// reset, which can also redeliver a record.
     pub(super) async fn return_to_queue(
         &mut self,
         letter: &Letter,
         queue: &GroupName,
         source: &TopicName,
         result: &mut RedriveResult,
-    ) -> Result<RedriveOutcome, RedriveError> {
+    ) -> Result<Option<RedriveOutcome>, RedriveError> {
         let redrives = letter.headers.redrive_count + 1;
         result.to = Some(source.to_string());
         result.queue = Some(queue.to_string());
         result.redrive_count = Some(redrives);
         self.engine.authorize(self.who, Operation::Alter, Resource::Group(queue)).map_err(denied)?;
         if self.was_handled(letter) {
-            return Ok(RedriveOutcome::SentAlready);
+            return Ok(Some(RedriveOutcome::SentAlready));
         }
         let Some((partition, found)) = self.find_record(letter, source).await? else {
-            result.reason = Some(format!(
-                "its record is no longer in {source}; without to_queue, the redrive stores it again, for all readers"
-            ));
-            return Ok(RedriveOutcome::Refused);
+            result.queue = None;
+            return Ok(None);
         };
         if self.request.dry_run {
-            return Ok(RedriveOutcome::WouldBeSent);
+            return Ok(Some(RedriveOutcome::WouldBeSent));
         }
         self.throttle().await?;
         let record = ReturnedRecord {
@@ -63,7 +68,7 @@ impl Run<'_> {
         // A queue forgets what it has finished, so only the progress keeps the next run from returning the record
         // again.
         self.commit(vec![(letter.partition, letter.offset.advance(1))]).await.map_err(RedriveError::Uncommitted)?;
-        Ok(if is_new { RedriveOutcome::Sent } else { RedriveOutcome::SentAlready })
+        Ok(Some(if is_new { RedriveOutcome::Sent } else { RedriveOutcome::SentAlready }))
     }
 
     /// The record of a dead letter. In a topic that was created again, its place can have another one.

@@ -1,5 +1,5 @@
-//! Who gets a record twice when a redrive stores it again, and in which tables it can replace a newer row: the warnings
-//! of the report, and the flaws of stored results.
+//! Who gets a record twice when a redrive stores it again, and in which tables it can replace a newer row: the refusal
+//! without the caller's consent, the warnings of the report, and the flaws of stored results.
 //!
 //! Not here: how the readers of a marked result are warned, and the flaws of later queries (`levada_processors`).
 
@@ -28,6 +28,8 @@ pub(super) struct Repeats {
     marked: BTreeSet<Repeat>,
     /// The topics that get records with keys, which repeat nothing.
     keyed_targets: BTreeSet<TopicName>,
+    /// The readers that would have got a refused record twice.
+    spared: BTreeSet<KnownReader>,
 }
 
 /// A record that its topic gets a second time.
@@ -80,11 +82,29 @@ impl Engine {
 }
 
 impl Run<'_> {
+    /// Why a topic does not get the record of a dead letter, if that needs a consent that the request lacks.
+    pub(super) fn refusal(&mut self, letter: &Letter, to: &TopicName, repeat: Option<&Repeat>) -> Option<String> {
+        if self.request.force {
+            return None;
+        }
+        let harm = match repeat {
+            Some(Repeat { cause, others }) => {
+                self.repeats.spared.extend(others.iter().cloned());
+                self.describe_repeat(cause, others)
+            }
+            // The write would be denied, and the caller must not learn what the topic holds.
+            None if !self.engine.allows(self.who, Operation::Describe, Resource::Topic(to)) => return None,
+            None if may_have_key(letter) => self.describe_overwrite(to)?,
+            None => return None,
+        };
+        Some(format!("the redrive would store {harm}; to send it anyway, give your consent (force, --yes)"))
+    }
+
     /// Notes for the report that a topic gets the record of a dead letter.
     pub(super) fn note_stored(&mut self, letter: &Letter, to: &TopicName, repeat: Option<Repeat>) {
         if let Some(Repeat { cause, others }) = repeat {
             self.repeats.others.entry(cause).or_default().extend(others);
-        } else if letter.record.key.is_some() || is_whole_request(&letter.record.headers) {
+        } else if may_have_key(letter) {
             self.repeats.keyed_targets.insert(to.clone());
         }
     }
@@ -165,19 +185,22 @@ impl Run<'_> {
     /// The fields `readers` and `warnings` of the report. They have no numbers, so a client can merge those of several
     /// requests.
     pub(super) fn describe_repeats(&self) -> (Vec<String>, Vec<String>) {
-        let all = self.repeats.others.values().flatten().cloned().collect();
-        let warnings = self.repeats.others.iter().map(|(cause, others)| self.warning(cause, others));
-        let of_tables = self.repeats.keyed_targets.iter().filter_map(|topic| self.table_warning(topic));
-        (self.describe_readers(&all), warnings.chain(of_tables).collect())
+        let all = self.repeats.others.values().flatten().chain(&self.repeats.spared).cloned().collect();
+        let repeats = self.repeats.others.iter().map(|(cause, others)| self.describe_repeat(cause, others));
+        let targets = self.repeats.keyed_targets.iter();
+        let visible = targets.filter(|topic| self.engine.allows(self.who, Operation::Describe, Resource::Topic(topic)));
+        let overwrites = visible.filter_map(|topic| self.describe_overwrite(topic));
+        let warnings = repeats.chain(overwrites).map(|harm| format!("the redrive stores {harm}"));
+        (self.describe_readers(&all), warnings.collect())
     }
 
-    /// Nothing says whether a key was written after its dead letter, so the warning does not depend on that.
-    fn table_warning(&self, topic: &TopicName) -> Option<String> {
-        let is_table = self.engine.parts.context.metadata.image().holds_table(topic);
-        (is_table && self.engine.allows(self.who, Operation::Describe, Resource::Topic(topic))).then(|| {
+    /// Returns `None` unless the topic holds a table. Timestamps are the producers' choice, and tombstones expire, so
+    /// nothing proves that a key was not written after its dead letter.
+    fn describe_overwrite(&self, topic: &TopicName) -> Option<String> {
+        self.engine.parts.context.metadata.image().holds_table(topic).then(|| {
             format!(
-                "the redrive stores records in {topic}, {REPLACES}, or brings back a deleted row; to keep the present rows, \
-                 send the dead letters to another topic (to, --to), and write only those that are still valid"
+                "records in {topic}, {REPLACES}, or brings back a deleted row; to keep the present rows, send the dead \
+                 letters to another topic (to, --to), and write only those that are still valid"
             )
         })
     }
@@ -188,11 +211,11 @@ impl Run<'_> {
         names.into_iter().collect()
     }
 
-    fn warning(&self, cause: &Cause, others: &BTreeSet<KnownReader>) -> String {
+    fn describe_repeat(&self, cause: &Cause, others: &BTreeSet<KnownReader>) -> String {
         let context = &self.engine.parts.context;
         let image = context.metadata.image();
         let topic = &cause.topic;
-        let mut text = format!("the redrive stores records in {topic} a second time");
+        let mut text = format!("records in {topic} a second time");
         if image.holds_table(topic) {
             text = format!("{text}, {REPLACES}");
         } else if cause.has_first_copy {
@@ -210,7 +233,7 @@ impl Run<'_> {
     fn remedy(&self, image: &Image, cause: &Cause) -> String {
         match &cause.rejecter {
             Some(KnownReader::Queue(_) | KnownReader::Webhook(_)) if cause.has_first_copy => {
-                "return the dead letters to their queue alone (to_queue, --to-queue)".to_owned()
+                "name no target, so that the dead letters return to their queue alone".to_owned()
             }
             Some(KnownReader::Query(name)) if cause.has_first_copy => {
                 let is_visible =
@@ -232,6 +255,11 @@ impl Run<'_> {
             ) => "send the dead letters to a topic that only their reader reads (to, --to)".to_owned(),
         }
     }
+}
+
+/// An inlet can give keys to the records of a whole request.
+fn may_have_key(letter: &Letter) -> bool {
+    letter.record.key.is_some() || is_whole_request(&letter.record.headers)
 }
 
 /// The processors of a reader.

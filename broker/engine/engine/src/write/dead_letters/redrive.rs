@@ -30,10 +30,10 @@ pub struct Redrive {
     pub rate: Option<NonZeroU32>,
     /// A dead letter that was sent back this many times is skipped.
     pub max_redrives: u32,
-    /// The topic that gets all of them, instead of their original topics.
+    /// The topic that gets all of them, instead of their original topics or queues.
     pub to: Option<TopicName>,
-    /// Whether the dead letter of a queue returns to that queue alone.
-    pub to_queue: bool,
+    /// Whether the caller consents to records that are stored twice, and to overwriting the rows of a table.
+    pub force: bool,
     /// Where a new run starts in partitions without committed progress.
     pub from: Option<StartPosition>,
     /// Whether nothing is sent or committed.

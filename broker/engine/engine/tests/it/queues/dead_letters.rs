@@ -9,7 +9,7 @@ use super::*;
 use crate::access::RedriveFailed;
 
 #[test]
-fn a_rejected_record_becomes_one_letter_with_its_origin_and_a_redrive_reaches_every_queue() {
+fn a_rejected_record_becomes_one_letter_with_its_origin_and_a_redrive_to_its_topic_reaches_every_queue() {
     with_queue(&[], async |_, worker| {
         let other = Worker::create(&worker.engine, "other", "t", &[]).await;
         let mut bad = ProduceRecord { timestamp: Some(START), ..record("k", "bad") };
@@ -43,8 +43,8 @@ fn a_rejected_record_becomes_one_letter_with_its_origin_and_a_redrive_reaches_ev
             max: 10,
             rate: None,
             max_redrives: 3,
-            to: None,
-            to_queue: false,
+            to: Some(name("t")),
+            force: true,
             from,
             dry_run: false,
             wait: SECOND,
@@ -82,8 +82,8 @@ fn the_letter_of_a_record_at_a_limit_can_be_read_and_sent_back() {
             max: 10,
             rate: None,
             max_redrives: 3,
-            to: None,
-            to_queue: false,
+            to: Some(name("t")),
+            force: true,
             from,
             dry_run: false,
             wait: SECOND,

@@ -52,7 +52,7 @@ fn a_record_that_returns_from_the_dead_letters_waits_for_the_lock_of_its_key_and
             rate: None,
             max_redrives: 3,
             to: None,
-            to_queue: true,
+            force: false,
             from: None,
             dry_run: false,
             wait: SECOND,

@@ -57,7 +57,7 @@ async fn a_redrive_continues_at_each_node_and_sends_each_dead_letter_back_once()
     }
     nodes.at(2).server.pipe(&["produce", "t.dead-letter", "--header", "original_topic=t"], "1\n2\n3\n").ok();
     for node in 1..=3 {
-        let sent = nodes.levada(node, "dlq redrive t.dead-letter --max 1 --output json").json();
+        let sent = nodes.levada(node, "dlq redrive t.dead-letter --yes --max 1 --output json").json();
         assert_eq!((&sent[0]["offset"], &sent[0]["outcome"]), (&json!(node - 1), &json!("sent")), "{sent}");
     }
     assert_eq!(nodes.levada(1, "dlq redrive t.dead-letter --output json").json(), json!([]));

@@ -221,7 +221,7 @@ fn break_function(shop: &mut Shop) {
 fn reject_and_redrive(shop: &mut Shop) {
     let letter = letters_end(&shop.site, PAID);
     let record = reject_job(shop);
-    let told = redrive(shop, PAID, letter, json!({}));
+    let told = redrive(shop, PAID, letter, json!({ "to": PAID, "force": true }));
     shop.consumers.expect_repeat(&told["readers"].to_string(), QUEUE, &record);
     let marked = shop.model.append_again(PAID, &record["id"].to_string());
     if list(&told["warnings"]).is_empty() {
@@ -239,7 +239,7 @@ fn reject_and_redrive(shop: &mut Shop) {
 fn reject_and_return(shop: &mut Shop) {
     let letter = letters_end(&shop.site, PAID);
     reject_job(shop);
-    redrive_harmlessly(shop, PAID, letter, json!({ "to_queue": true }));
+    redrive_harmlessly(shop, PAID, letter, json!({}));
 }
 
 /// Returns the value of the rejected record.

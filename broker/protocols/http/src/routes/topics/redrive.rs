@@ -14,16 +14,17 @@ use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::options::NoWriteOptions;
 use crate::state::{AppState, EngineCall};
 
-/// Redrive dead letters (DLQ) to their original topic
+/// Redrive dead letters (DLQ) to their queue or topic
 ///
-/// Each dead letter in this topic becomes a new record in its original topic, with the original key, value, headers and
-/// timestamp. The header `redrive_count` counts how often the record has been redriven. Dead letters that arrive during
-/// a run are left for the next run.
+/// A dead letter from a queue or webhook returns to that queue only, which requires `alter` on the queue. Any other
+/// dead letter becomes a new record in its original topic, with the original key, value, headers and timestamp. The
+/// header `redrive_count` counts how often the record has been redriven. A dead letter that holds a whole request to an
+/// ingest endpoint (inlet) is processed again with the inlet's current definition and the caller's permissions. Dead
+/// letters that arrive during a run are left for the next run.
 ///
-/// Every other consumer of the original topic sees a redriven record twice. The response lists these consumers, even
-/// for a dry run, and a redrive adds a warning to their stored results. With `to_queue`, a dead letter from a queue or
-/// webhook returns to that queue only, which requires `alter` on the queue. A dead letter that holds a whole request to
-/// an ingest endpoint (inlet) is processed again with the inlet's current definition and the caller's permissions.
+/// Without `force`, the broker refuses a dead letter that would store a record a second time, or that could overwrite a
+/// newer row of a table. Its outcome is then `refused`, with the reason, and its partition stops there. The response
+/// lists the consumers that would see a record twice. With `force`, a redrive adds a warning to their stored results.
 ///
 /// Any producer can forge the header `original_topic`, so without `to` the broker restricts the targets. A dead letter
 /// in `T.dead-letter` can go only to the topic `T`. A dead letter in a processor's own dead-letter topic can go only to
@@ -72,6 +73,11 @@ pub(super) async fn accept_repeats(
 }
 
 fn engine_request(request: Redrive) -> Result<levada_engine::Redrive, Problem> {
+    if request.to_queue && (request.to.is_some() || request.force) {
+        let field = if request.force { "force" } else { "to" };
+        let detail = format!("to_queue allows no other target and no duplicate: remove {field} or to_queue");
+        return Err(invalid_field(format!("/{field}"), detail));
+    }
     let to = request.to.as_deref().map(TopicName::new).transpose();
     let wait_ms = request.wait_ms.unwrap_or(limits::REDRIVE_WAIT_MS_DEFAULT).min(limits::READ_WAIT_MS_MAX);
     Ok(levada_engine::Redrive {
@@ -79,7 +85,7 @@ fn engine_request(request: Redrive) -> Result<levada_engine::Redrive, Problem> {
         rate: request.rate,
         max_redrives: request.max_redrives.unwrap_or(limits::REDRIVES_DEFAULT),
         to: to.map_err(|error| invalid_field("/to", error.to_string()))?,
-        to_queue: request.to_queue,
+        force: request.force,
         from: request.from.map(|from| match from {
             GroupStart::Earliest => StartPosition::Earliest,
             GroupStart::Latest => StartPosition::Latest,

@@ -79,7 +79,7 @@ async fn a_dead_letter_goes_back_to_its_source_and_counts_once_after_a_change_of
 
     wanted["stateful"]["config"] = json!({});
     put(&harness, "p", &wanted).await.expect(200);
-    let report = redrive(&harness, "more.dead-letter", json!({})).await.expect(200).json();
+    let report = redrive(&harness, "more.dead-letter", json!({ "force": true })).await.expect(200).json();
     assert_eq!(report["results"][0]["outcome"], "sent", "{report}");
     assert_eq!(output(&harness, "out", 2).await, ["a=1", "a=2"]);
 

@@ -45,19 +45,25 @@ async fn rebuild(harness: &Harness, words: &str) {
 }
 
 #[tokio::test]
-async fn a_redrive_names_the_other_readers_and_marks_their_results_until_the_owner_accepts() {
+async fn a_repeat_needs_consent_names_the_other_readers_and_marks_their_results_until_the_owner_accepts() {
     let harness = shop().await;
     for dry_run in [true, false] {
         assert!(!is_marked(&harness, "total").await);
-        let report = send_back(&harness, json!({ "dry_run": dry_run })).await;
+        let report = send_back(&harness, json!({ "to": "t", "dry_run": dry_run })).await;
+        assert_eq!(
+            (outcomes(&report), &report["readers"]),
+            (vec!["refused"], &json!(["query total", "queue shipping"]))
+        );
+        assert_eq!((count(&harness, "t").await, is_marked(&harness, "total").await), (2, false));
+        let report = send_back(&harness, json!({ "to": "t", "force": true, "dry_run": dry_run })).await;
         assert_eq!(report["readers"], json!(["query total", "queue shipping"]));
-        assert!(report["warnings"][0].to_string().contains("--to-queue"), "{report}");
+        assert!(report["warnings"][0].to_string().contains("their queue alone"), "{report}");
     }
     assert!(is_marked(&harness, "total").await);
     rebuild(&harness, "total").await;
     assert!(is_marked(&harness, "total").await, "the source has both copies");
     harness.send(harness.request(Method::POST, "/v1/topics/total/accept-repeats")).await.expect(204);
-    let again = json!({ "remaining": [{ "partition": 0, "from": 0, "to": 1 }] });
+    let again = json!({ "to": "t", "force": true, "remaining": [{ "partition": 0, "from": 0, "to": 1 }] });
     assert_eq!(outcomes(&send_back(&harness, again).await), ["sent-already"]);
     assert!(!is_marked(&harness, "total").await);
     lines(run(&harness, "CREATE TABLE later AS SELECT COUNT(*) AS payments FROM t").await);
@@ -93,7 +99,7 @@ async fn a_sum_that_is_not_stored_and_a_later_processor_warn_until_the_source_ha
         }
     };
     live_says("caught_up").await;
-    send_back(&harness, json!({})).await;
+    send_back(&harness, json!({ "to": "t", "force": true })).await;
     live_says("levada dlq accept t").await;
     assert!(warns(sum).await && warns("COUNT(*)").await && is_copy_marked("before").await);
     assert!(!warns("MAX(CAST(n AS BIGINT))").await && !warns("n").await);
@@ -105,7 +111,7 @@ async fn a_sum_that_is_not_stored_and_a_later_processor_warn_until_the_source_ha
 #[tokio::test]
 async fn a_letter_returns_to_its_queue_alone_once_and_only_while_its_record_is_in_the_log() {
     let harness = shop().await;
-    let range = json!({ "to_queue": true, "remaining": [{ "partition": 0, "from": 0, "to": 1 }] });
+    let range = json!({ "remaining": [{ "partition": 0, "from": 0, "to": 1 }] });
     let report = send_back(&harness, range.clone()).await;
     assert_eq!((outcomes(&report), &report["results"][0]["queue"]), (vec!["sent"], &json!("mail")));
     assert_eq!((&report["readers"], &report["warnings"]), (&json!([]), &json!([])));
@@ -121,6 +127,8 @@ async fn a_letter_returns_to_its_queue_alone_once_and_only_while_its_record_is_i
     let report = send_back(&harness, json!({ "to_queue": true })).await;
     assert_eq!((outcomes(&report), &report["results"][0]["redrive_count"]), (vec!["refused"], &json!(2)));
     assert_eq!(count(&harness, "t").await, 2);
+    assert_eq!(outcomes(&send_back(&harness, json!({ "force": true })).await), ["sent"]);
+    assert_eq!(receive(&harness, "mail", 2).await[0]["offset"], 2, "the topic has the record again");
 }
 
 #[tokio::test]
@@ -137,15 +145,15 @@ async fn a_record_that_its_target_has_never_stored_repeats_nothing() {
 }
 
 #[tokio::test]
-async fn the_letter_of_a_rebuild_is_skipped_and_that_of_a_group_ends_a_return_to_queues() {
+async fn the_letter_of_a_rebuild_is_skipped_and_that_of_a_group_needs_consent() {
     let harness = shop().await;
     for group in ["__processor.__rebuild.1.0", "billing"] {
         let headers = [["original_topic", "t"], ["group", group]];
         crate::sql::produce(&harness, "t.dead-letter", json!([{ "value": { "n": 50 }, "headers": headers }])).await;
     }
-    assert_eq!(outcomes(&send_back(&harness, json!({ "to_queue": true })).await), ["sent", "skipped", "refused"]);
+    assert_eq!(outcomes(&send_back(&harness, json!({})).await), ["sent", "skipped", "refused"]);
     assert_eq!(count(&harness, "t").await, 2);
-    assert_eq!(outcomes(&send_back(&harness, json!({})).await), ["sent"]);
+    assert_eq!(outcomes(&send_back(&harness, json!({ "force": true })).await), ["sent"]);
 }
 
 #[tokio::test]
@@ -159,7 +167,7 @@ async fn the_query_that_lacks_a_record_counts_it_twice_only_if_it_is_also_rebuil
         if rebuilds_first {
             rebuild(&harness, "total").await;
         }
-        let report = send_back(&harness, json!({})).await;
+        let report = send_back(&harness, json!({ "force": true })).await;
         assert_eq!(report["warnings"][0].to_string().contains("REBUILD total"), !rebuilds_first, "{report}");
         if !rebuilds_first {
             assert!(!is_marked(&harness, "total").await);
@@ -170,7 +178,7 @@ async fn the_query_that_lacks_a_record_counts_it_twice_only_if_it_is_also_rebuil
 }
 
 #[tokio::test]
-async fn a_refused_record_that_can_replace_a_newer_row_has_a_warning() {
+async fn a_refused_record_that_can_replace_a_newer_row_needs_consent() {
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "compacted", 1, json!({ "cleanup.policy": "compact" })).await;
     for name in ["declared", "stream"] {
@@ -188,8 +196,12 @@ async fn a_refused_record_that_can_replace_a_newer_row_has_a_warning() {
         let path = format!("{settings}/values?on_error=dead-letter&key_pointer=/id");
         harness.body(Method::POST, &path, "application/x-ndjson", body).await.expect(200);
         harness.json(Method::PATCH, &settings, &json!({ "config": { "validator": null } })).await.expect(200);
+        let letters = format!("{name}.dead-letter");
+        let unforced = redrive(&harness, &letters, json!({ "dry_run": !warns })).await.expect(200).json();
+        assert_eq!(outcomes(&unforced), [if warns { "refused" } else { "would-be-sent" }], "{unforced}");
+        assert_eq!(count(&harness, name).await, 2);
         for (dry_run, outcome) in [(true, "would-be-sent"), (false, "sent")] {
-            let report = redrive(&harness, &format!("{name}.dead-letter"), json!({ "dry_run": dry_run })).await;
+            let report = redrive(&harness, &letters, json!({ "force": true, "dry_run": dry_run })).await;
             let report = report.expect(200).json();
             let has_warning = report["warnings"].to_string().contains("replaces any newer value of its key");
             assert_eq!((outcomes(&report), has_warning), (vec![outcome], warns), "{report}");
@@ -230,6 +242,6 @@ async fn a_query_that_was_rebuilt_with_its_source_gets_the_copy_twice() {
     post(&harness, "mail/acknowledge", json!({ "reject": [jobs[0]["receipt"]] })).await.expect(200);
     patiently("the letter is stored", async || harness.get("/v1/queues/mail").await.json()["lag"] == 0).await;
     rebuild(&harness, "t ACCEPT REPEATS").await;
-    assert_eq!(send_back(&harness, json!({})).await["readers"], json!(["query total"]));
+    assert_eq!(send_back(&harness, json!({ "force": true })).await["readers"], json!(["query total"]));
     assert!(is_marked(&harness, "total").await);
 }

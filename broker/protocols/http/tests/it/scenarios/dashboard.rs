@@ -85,6 +85,7 @@ async fn redrives(harness: &Harness) {
         (json!({ "to": "viewed" }), "/to"),
         (json!({ "to": "a b" }), "/to"),
         (json!({ "to": "other", "to_queue": true }), "/to"),
+        (json!({ "force": true, "to_queue": true }), "/force"),
         (json!({ "from": "yesterday" }), "/from"),
         (json!({ "remaining": [{ "partition": 1, "from": 0, "to": 0 }] }), "/remaining/0"),
         (json!({ "remaining": [{ "partition": 0, "from": 0, "to": 1 }] }), "/remaining/0"),

@@ -116,8 +116,7 @@ async fn a_record_that_does_not_decode_follows_on_error_and_a_redrive_sends_its_
         let from = None;
         let wait = Duration::from_secs(60);
         let remaining = Vec::new();
-        let redrive =
-            Redrive { max: 9, rate, max_redrives: 1, to, to_queue: false, from, dry_run: false, wait, remaining };
+        let redrive = Redrive { max: 9, rate, max_redrives: 1, to, force: true, from, dry_run: false, wait, remaining };
         let report =
             broker.redrive::<RedriveFailed>(&me(), &name("in.dead-letter"), redrive, None).await.expect("it runs");
         assert!(report.results.iter().all(|result| result.outcome == RedriveOutcome::Sent));

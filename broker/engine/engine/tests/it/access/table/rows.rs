@@ -441,17 +441,7 @@ fn refused() -> RefusedRecord {
 fn redrive(dry_run: bool) -> Redrive {
     let from = Some(EARLIEST);
     let wait = Duration::from_secs(1);
-    Redrive {
-        max: 10,
-        rate: None,
-        max_redrives: 3,
-        to: None,
-        to_queue: false,
-        from,
-        dry_run,
-        wait,
-        remaining: Vec::new(),
-    }
+    Redrive { max: 10, rate: None, max_redrives: 3, to: None, force: true, from, dry_run, wait, remaining: Vec::new() }
 }
 
 fn dry_run() -> DryRun {

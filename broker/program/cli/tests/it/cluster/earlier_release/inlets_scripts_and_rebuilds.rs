@@ -106,7 +106,7 @@ fn share_the_compiled_interpreter(nodes: &mut Nodes) {
 /// Each returns to its topic with its own bytes, also the request that the decoder has rejected.
 async fn redrive_the_dead_letters(server: &Server) {
     for topic in ["payments", "charges", "emails"] {
-        command(server, &format!("dlq redrive {topic}.dead-letter --from=earliest")).ok();
+        command(server, &format!("dlq redrive {topic}.dead-letter --from=earliest --yes")).ok();
     }
     wait_for_rows(server, "COUNT(*) FROM payments", "6").await;
     wait_for_rows(server, "amount, refund->amount AS refund FROM charges", "5, 9, ,7").await;
