@@ -478,8 +478,8 @@ pub const STATE_LOG_SLACK_BYTES: usize = 8 << 20;
 pub const INITIAL_REBALANCE_DELAY_MS: u64 = 500;
 /// Minimum time between two rebalances of a group.
 pub const REBALANCE_INTERVAL_MS: u64 = 100;
-/// How long committed offsets are kept after their group becomes empty. Configurable with `--offsets-retention-ms`
-/// (Kafka's `offsets.retention.minutes`).
+/// How long committed offsets are kept at least, after their group becomes empty. Configurable with
+/// `--offsets-retention-ms` (Kafka's `offsets.retention.minutes`).
 pub const OFFSETS_RETENTION_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 /// Allowed range of a group member's session timeout.
 pub const SESSION_TIMEOUT_MS: RangeInclusive<u64> = 100..=30 * 60 * 1000;
@@ -497,9 +497,12 @@ pub const REJECT_REASON_CHARS_MAX: usize = 4_096;
 pub const QUEUES_MAX: usize = 1_000;
 /// Maximum number of topics that one queue reads.
 pub const QUEUE_TOPICS_MAX: usize = 1_000;
-/// Maximum number of open records per queue, such as locked or delayed records. Even above this limit, each partition
-/// can use an equal share of it.
-pub const QUEUE_OPEN_RECORDS_MAX: u64 = 100_000;
+/// Maximum number of locked records per queue. Even above this limit, each partition can use an equal share of it.
+pub const QUEUE_LOCKS_MAX: u64 = 100_000;
+/// Maximum memory for the cache of each index of a queue's open records. The rest of the index is in a temporary file.
+pub const QUEUE_INDEX_CACHE_BYTES_MAX: usize = 4 << 20;
+/// How long a queue without `delay.header` keeps a released record from retention after its delay has ended.
+pub const QUEUE_RETRY_HOLD_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 /// The queues on a node can use 1/N of the node's memory. When that memory is full, queues take new records only from
 /// partitions that have no open records.
 pub const QUEUE_MEMORY_DIVISOR: usize = 16;

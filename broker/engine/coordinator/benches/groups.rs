@@ -39,6 +39,10 @@ impl TopicsView for Topics {
         let partitions = self.0.iter().filter(|(_, info)| info.id == id).flat_map(|(_, info)| &info.partitions);
         partitions.map(|partition| (*partition, Offset(0))).collect()
     }
+
+    fn retains(&self, _: levada_extension::TopicPartition, _: Offset) -> bool {
+        true
+    }
 }
 
 #[derive(Clone)]

@@ -46,6 +46,10 @@ impl TopicsView for Topic {
     fn ends(&self, _: TopicId) -> Vec<(PartitionIndex, Offset)> {
         Vec::new()
     }
+
+    fn retains(&self, _: levada_extension::TopicPartition, _: Offset) -> bool {
+        true
+    }
 }
 
 struct Load {

@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_extension::{Assignment, AssignorError, TopicPartition};
-use levada_model::{ByteBudget, CollectTree, GroupName, MemberId, Tick, Timestamp, TopicId, limits};
+use levada_model::{CollectTree, GroupName, MemberId, Tick, Timestamp, TopicId, limits};
 
 use crate::group::{Context, Group};
 use crate::producers::{MarkerStatus, Producers};
 use crate::queue::Queue;
+use crate::queue::host::QueueResources;
 use crate::records::{
     ClassicMemberRecord, GroupRecord, Key, MemberRecord, OffsetRecord, QueueKey, SettingsRecord, StartRecord,
 };
@@ -54,7 +55,7 @@ pub struct Coordinator {
     queues: BTreeMap<GroupName, Queue>,
     queues_due: Timers<GroupName>,
     outdated_queues: BTreeSet<GroupName>,
-    queue_memory: ByteBudget,
+    queue_resources: QueueResources,
 }
 
 impl Coordinator {
@@ -75,7 +76,7 @@ impl Coordinator {
             queues: BTreeMap::new(),
             queues_due: Timers::default(),
             outdated_queues: BTreeSet::new(),
-            queue_memory: ByteBudget::default(),
+            queue_resources: QueueResources::default(),
         }
     }
 
@@ -197,7 +198,12 @@ impl Coordinator {
             } else if let Some(name) = self.due.pop(now.tick) {
                 self.at(now, &name, |group, ctx| group.tick(ctx, topics))
             } else if let Some(name) = self.outdated_queues.pop_first() {
-                self.at_existing(now, &name, |queue| queue.follow_topics(topics))
+                let mut is_done = true;
+                let step = self.at_existing(now, &name, |queue| is_done = queue.try_follow_topics(topics));
+                if !is_done {
+                    self.outdated_queues.insert(name);
+                }
+                step
             } else if let Some(name) = self.queues_due.pop(now.tick) {
                 self.at_existing(now, &name, |_| ())
             } else {

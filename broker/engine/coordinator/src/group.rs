@@ -157,7 +157,7 @@ impl Group {
                 Timer::ClassicPhase => self.classic_phase_ended(ctx),
                 Timer::Assignor => self.assignor_timed_out(ctx),
                 Timer::Rebalance => self.start_rebalance(ctx, topics),
-                Timer::Expiry => self.expire(ctx),
+                Timer::Expiry => self.expire(ctx, topics),
             }
         }
     }

@@ -25,6 +25,7 @@ pub use forecast::{CatchUp, LogEnd, Outlook, Piece, Reading, ReadingOrigin, Rete
 pub use group::MODULE_PROTOCOLS;
 pub use levada_model::TransactionOutcome;
 pub use queue::error::{LockRefusal, QueueRefusal};
+pub use queue::host::{PageLimits, QueueHost, StoredPage};
 pub use queue::types::{
     Acknowledgement, DeadRecords, DeadRun, DeliveredRun, Due, MissingRecords, NewQueue, Outline, OutlineForm,
     OutlineRequest, OutlineSpan, QueueCounts, QueueDelivery, QueueLimit, QueueOwner, QueuePartitionView, QueueReceive,

@@ -7,9 +7,12 @@
 
 mod acknowledge;
 pub(crate) mod error;
+pub(crate) mod host;
 mod members;
 mod outline;
+mod paged;
 mod receive;
+mod retention;
 mod runs;
 mod store;
 mod topics;
@@ -21,18 +24,20 @@ use std::sync::Arc;
 
 use levada_extension::TopicPartition;
 use levada_model::{
-    ByteBudget, GroupName, HeldBytes, MemberId, Offset, Principal, QueueConfig, QueueEpoch, Tick, TopicId, TopicName,
+    GroupName, HeldBytes, MemberId, Offset, Principal, QueueConfig, QueueEpoch, Tick, TopicId, TopicName,
 };
 
-use crate::records::{HeadRecord, PositionRecord, RunRecord, ShareMemberRecord};
+use crate::records::{HeadRecord, PositionRecord, ShareMemberRecord};
 use crate::timers::Timers;
 use crate::tracked::Tracked;
-use crate::{
-    NewQueue, Now, QueueLimit, QueueOwner, QueuePartitionView, QueueRefusal, QueueStart, QueueView, TopicsView,
-};
+use crate::{NewQueue, Now, QueueOwner, QueuePartitionView, QueueRefusal, QueueStart, QueueView, TopicsView};
+use host::{QueueHost, QueueResources};
 use outline::Outlines;
-use runs::Runs;
+use runs::{ReplayedRuns, Runs};
 use transactions::Accept;
+
+/// Any number of runs can become due or go missing at once. One step changes at most this many of them.
+const STEP_RUNS_MAX: usize = 4_096;
 
 /// A queue, or only the settings for a queue of this name.
 #[derive(Clone, Debug)]
@@ -45,8 +50,7 @@ pub(crate) struct Queue {
     /// The topics of `positions`.
     topics: BTreeMap<TopicName, TopicId>,
     runs: Runs,
-    /// The runs by slot, during the replay. Within a batch they can overlap, so the indexes wait for its end.
-    replayed_runs: BTreeMap<u32, RunRecord>,
+    replayed_runs: ReplayedRuns,
     /// The accepts of transactions, by slot.
     accepts: BTreeMap<u32, Accept>,
     members: Tracked<MemberId, ShareMemberRecord>,
@@ -58,6 +62,7 @@ pub(crate) struct Queue {
     /// Whether waiting workers must check again, although nothing needs to be stored.
     has_news: bool,
     memory: Memory,
+    host: Arc<dyn QueueHost>,
 }
 
 /// What a queue uses of the node's budget.
@@ -72,15 +77,15 @@ impl Clone for Memory {
 }
 
 impl Queue {
-    pub(crate) fn new(name: GroupName, memory: &ByteBudget) -> Self {
+    pub(crate) fn new(name: GroupName, resources: &QueueResources) -> Self {
         Self {
             name,
             head: HeadRecord::default(),
             stored_head: None,
             positions: Tracked::default(),
             topics: BTreeMap::new(),
-            runs: Runs::default(),
-            replayed_runs: BTreeMap::new(),
+            runs: Runs::new(resources),
+            replayed_runs: ReplayedRuns::new(resources),
             accepts: BTreeMap::new(),
             members: Tracked::default(),
             sessions: Timers::default(),
@@ -88,7 +93,8 @@ impl Queue {
             rounds: BTreeMap::new(),
             last_round: 0,
             has_news: false,
-            memory: Memory(memory.join()),
+            memory: Memory(resources.memory.join()),
+            host: resources.host.clone(),
         }
     }
 
@@ -116,14 +122,16 @@ impl Queue {
 
     /// Returns when the queue next has pending work.
     pub(crate) fn next_due(&self) -> Option<Tick> {
-        let first_run = self.runs.first_due().map(|(due, _)| due);
-        let committed = self.has_committed_accepts().then_some(Tick(0));
-        [committed, first_run, self.sessions.next(), self.outlines.expiry()].into_iter().flatten().min()
+        let [lock_end, delay_end] = [self.runs.first_locked(), self.runs.first_delayed()].map(|first| Some(first?.0));
+        let has_work = self.has_committed_accepts() || self.first_to_discard().is_some();
+        let at_once = has_work.then_some(Tick(0));
+        [at_once, lock_end, delay_end, self.sessions.next(), self.outlines.expiry()].into_iter().flatten().min()
     }
 
     /// Does the pending work. Each plain step begins with this, so that no result depends on how late a tick comes.
     pub(crate) fn advance(&mut self, now: Now) {
         self.end_due_runs(now);
+        self.discard_dead();
         while let Some(member) = self.sessions.pop(now.tick) {
             self.members.remove(&member);
         }
@@ -221,7 +229,7 @@ impl Queue {
             locked: counts.locked,
             delayed: counts.delayed,
             dead: counts.dead,
-            limit: if self.free_locks(partition) == 0 { Some(QueueLimit::Locks) } else { self.room(partition).err() },
+            limit: self.limit(partition),
         })
     }
 

@@ -24,7 +24,7 @@ pub struct CoordinatorOptions {
     pub initial_rebalance_delay_ms: u64,
     /// Minimum time between two rebalances of a group, so that many joins cause one rebalance.
     pub rebalance_interval_ms: u64,
-    /// How long committed offsets are kept after the group became empty (`offsets.retention.minutes`).
+    /// How long committed offsets are kept at least, after the group became empty (`offsets.retention.minutes`).
     pub offsets_retention_ms: u64,
 }
 
@@ -75,6 +75,9 @@ pub trait TopicsView {
     fn has(&self, id: TopicId) -> bool;
     /// The last stable offset of each readable partition of this topic, in order.
     fn ends(&self, id: TopicId) -> Vec<(PartitionIndex, Offset)>;
+    /// Whether a partition may have records from this offset on, or gets its next record there. It is false only if
+    /// retention has passed the offset, and has left no later record.
+    fn retains(&self, partition: TopicPartition, offset: Offset) -> bool;
     /// The active version of the module that a vote names. None for a built-in assignor, for a vote that names its
     /// version, and while a node cannot read a group that stores this number.
     fn assignor_version(&self, _vote: &str) -> Option<u32> {

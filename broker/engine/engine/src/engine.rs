@@ -242,7 +242,8 @@ impl Engine {
     pub async fn run_maintenance(&self) {
         self.parts.groups.shards().tick();
         self.parts.transactions.shards().tick();
-        maintenance::run(&self.parts.topics, &self.parts.local_retention, maintenance::Depth::Full).await;
+        maintenance::run(&self.parts.topics, &self.parts.groups, &self.parts.local_retention, maintenance::Depth::Full)
+            .await;
         self.parts.audit.flush().await;
     }
 

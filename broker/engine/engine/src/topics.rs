@@ -12,6 +12,7 @@ use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, Topic
 use levada_module_registry::CheckedSettings;
 use levada_node_context::{CatchUp, Context};
 use levada_partition::{FenceError, WriteFailure};
+use levada_running_coordinators::QueueHolds;
 use levada_threads::{boxed, random_id, run_blocking, run_to_completion};
 use levada_topic_catalog::{Topic, TopicState};
 use serde_json::Value;
@@ -23,6 +24,7 @@ mod describe;
 mod directories;
 mod full_disk;
 mod internal;
+mod kept;
 mod readers;
 mod reconcile;
 mod retention;
@@ -56,6 +58,8 @@ pub struct TopicChanges {
     /// A lock for each missing topic that requests need. The first request locks it for writing, and creates the topic.
     first_uses: parking_lot::Mutex<BTreeMap<TopicName, Weak<RwLock<()>>>>,
     reserve: Reserve,
+    /// What the queues keep from retention, as of the last maintenance.
+    queue_holds: parking_lot::Mutex<QueueHolds>,
     /// Called when a disk that was full or hung accepts writes again.
     after_disk_returns: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -69,6 +73,7 @@ impl TopicChanges {
             dropping: ().into(),
             first_uses: parking_lot::Mutex::default(),
             reserve,
+            queue_holds: parking_lot::Mutex::default(),
             after_disk_returns: OnceLock::new(),
         }
     }
@@ -262,7 +267,7 @@ impl TopicChanges {
         mut change: AlterTopic,
     ) -> Result<Arc<Topic>, TopicError> {
         if let Some(reset @ None) = change.config.get_mut(TopicConfig::RETENTION) {
-            *reset = self.context.default_retention_ms.map(Value::from);
+            *reset = self.context.default_retention_of(name).map(Value::from);
         }
         self.context.catch_up().await?;
         let switch_lock = self.lock_for_switch(name, &change).await;

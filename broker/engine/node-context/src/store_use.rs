@@ -7,7 +7,7 @@ use std::sync::Arc;
 use levada_engine_errors::TopicError;
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Refusal, StoreChange, StoreImage};
-use levada_model::{StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
+use levada_model::{StoreId, TableConfig, TierConfig, TopicConfig, TopicName, dead_letter};
 use levada_object_store::StoreRoot;
 use levada_threads::{boxed, random_id};
 use serde_json::Value;
@@ -23,12 +23,17 @@ impl Context {
         if name.is_internal() {
             return;
         }
-        if let Some(ms) = self.default_retention_ms {
+        if let Some(ms) = self.default_retention_of(name) {
             set.entry(TopicConfig::RETENTION.to_owned()).or_insert(ms.into());
         }
         if self.has_store_url() {
             set.entry(TierConfig::ENABLE.to_owned()).or_insert(true.into());
         }
+    }
+
+    /// The `retention.ms` that a topic stores if it is created or reset without one.
+    pub fn default_retention_of(&self, name: &TopicName) -> Option<i64> {
+        if dead_letter::is_default_topic(name.as_str()) { None } else { self.default_retention_ms }
     }
 
     /// Checks the settings that a client wants for a topic. `old` has its present ones, if it exists.

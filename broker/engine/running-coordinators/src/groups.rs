@@ -16,12 +16,14 @@ mod members;
 mod offsets;
 mod outlooks;
 mod pages;
+mod queue_holds;
 mod responses;
 mod settings;
 mod transaction_offsets;
 mod types;
 mod uncommitted;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +34,7 @@ use levada_node_context::Context;
 use levada_threads::boxed;
 use tokio::sync::Semaphore;
 
+use crate::queue_types::NodeHost;
 use crate::shards::{CoordinatorHandle, Route, ShardSet, TopicCreator};
 
 use activity::Ranking;
@@ -48,6 +51,7 @@ pub use members::new_member_id;
 pub use offsets::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use outlooks::ReadOutlooks;
 pub(crate) use pages::{first_of_all, page_of};
+pub use queue_holds::{HoldReplies, QueueHolds};
 pub use settings::GroupSettingError;
 pub(crate) use transaction_offsets::EndTransactionError;
 pub use transaction_offsets::{PendingOffsets, pending_error};
@@ -73,8 +77,14 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// Loads no coordinator yet: see [`start_ticker`](crate::start_ticker).
-    pub fn new(options: &GroupOptions, context: Arc<Context>, topics: Arc<dyn TopicCreator>) -> Self {
+    /// Loads no coordinator yet: see [`start_ticker`](crate::start_ticker). `scratch_dir` is the folder for temporary
+    /// files.
+    pub fn new(
+        options: &GroupOptions,
+        context: Arc<Context>,
+        topics: Arc<dyn TopicCreator>,
+        scratch_dir: PathBuf,
+    ) -> Self {
         let queue_memory = ByteBudget::new(options.queue_memory_bytes, 0);
         // Longer than the log, whose time for a producer begins a little later.
         let producer_expiration_ms = millis(context.directory.producer_expiration()).saturating_mul(2);
@@ -83,7 +93,8 @@ impl Groups {
             rebalance_interval_ms: millis(options.rebalance_interval),
             offsets_retention_ms: millis(options.offsets_retention),
         };
-        let kind = GroupKind::new(options, queue_memory, producer_expiration_ms, context.modules.clone());
+        let queue_host = NodeHost::new(&context, scratch_dir);
+        let kind = GroupKind::new(options, queue_memory, queue_host, producer_expiration_ms, context.modules.clone());
         let retention_reads = Arc::new(Semaphore::new(RETENTION_READS_MAX));
         let shards = Arc::new(ShardSet::new(kind, context.clone(), topics));
         Self { context, shards, ranking: parking_lot::Mutex::default(), retention_reads }

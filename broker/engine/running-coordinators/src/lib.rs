@@ -16,9 +16,10 @@ mod transactions;
 pub use groups::{
     AssignorName, AssignorVote, CommitWhat, CommittedOffset, Forecast, GroupActivity, GroupCursor, GroupDescription,
     GroupFetch, GroupFetched, GroupKind, GroupOptions, GroupPart, GroupPosition, GroupSelection, GroupSettingError,
-    GroupStats, GroupTopic, Groups, JoinGroup, KafkaGroupError, Lag, LastFetches, Loss, Membership, OffsetCommit,
-    PendingOffsets, ReadOutlooks, RejectRecords, TransactionOffset, TransactionOffsets, UnknownAssignor,
-    highest_reset_epoch, new_member_id, pending_error, refuse_internal, split_reset_epoch, with_reset_epoch,
+    GroupStats, GroupTopic, Groups, HoldReplies, JoinGroup, KafkaGroupError, Lag, LastFetches, Loss, Membership,
+    OffsetCommit, PendingOffsets, QueueHolds, ReadOutlooks, RejectRecords, TransactionOffset, TransactionOffsets,
+    UnknownAssignor, highest_reset_epoch, new_member_id, pending_error, refuse_internal, split_reset_epoch,
+    with_reset_epoch,
 };
 pub use pattern::{PatternError, select_by_pattern};
 pub use queue_types::OwnWorker;

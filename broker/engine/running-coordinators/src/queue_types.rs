@@ -3,6 +3,7 @@
 //!
 //! Not here: what these calls do (`queues`).
 
+mod host;
 mod outline_errors;
 mod own_workers;
 
@@ -14,6 +15,7 @@ use levada_extension::TopicPartition;
 use levada_model::{LockId, PartitionIndex, QueueReceipt};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use host::NodeHost;
 pub(crate) use outline_errors::OutlineErrors;
 pub use own_workers::OwnWorker;
 pub(crate) use own_workers::OwnWorkers;

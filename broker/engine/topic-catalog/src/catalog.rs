@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use levada_coordinator::{TopicInfo, TopicsView, split_vote};
+use levada_extension::TopicPartition;
 use levada_membership::Metadata;
 use levada_metadata::PartitionImage;
 use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicId, TopicName};
@@ -161,6 +162,16 @@ impl TopicsView for Catalog {
         let Some(topic) = self.topics().by_id(id).cloned() else { return Vec::new() };
         let state = topic.state();
         state.partitions().map(|partition| (partition.index(), partition.last_stable_offset())).collect()
+    }
+
+    fn retains(&self, at: TopicPartition, offset: Offset) -> bool {
+        let Some(topic) = self.topics().by_id(at.topic).cloned() else { return self.has(at.topic) };
+        topic.state().partition(at.partition).is_some_and(|partition| {
+            // Without a replica, this node learns the log start for the next check.
+            partition.watch();
+            let log_start = partition.log_start();
+            offset >= log_start || partition.high_watermark() > log_start
+        })
     }
 
     fn assignor_version(&self, vote: &str) -> Option<u32> {

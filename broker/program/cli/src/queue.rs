@@ -235,7 +235,7 @@ fn describe(queue: &Queue, printer: &mut Printer) -> anyhow::Result<()> {
         if !Principal::named(owner).is_anonymous() {
             text += &format!("\ndead letters are stored for the owner {}", one_line(owner.as_bytes()));
         }
-    } else if queue.config.get(setting).is_some_and(|topic| topic != "") {
+    } else if queue.topic.is_some() && queue.config.get(setting).is_some_and(|topic| topic != "") {
         text += &format!("\nthe queue has no owner for its dead letters; to become the owner, set {setting} again");
     }
     let settings = table(["SETTING", "VALUE"], queue.config.iter().map(|(name, value)| [name.clone(), plain(value)]));

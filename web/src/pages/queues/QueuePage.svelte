@@ -52,9 +52,9 @@
       <span>
         {#if letters}
           dead letters and redrive in <a class="link" href={href('dead-letters', letters)}>{letters}</a>
-        {:else}discards dead records{/if}
+        {:else if config[DEAD_LETTER_TOPIC] === ''}discards dead records{/if}
       </span>
-      {#if letters && !owner}
+      {#if letters && !owner && resource.value.topic}
         <span>no owner for its dead letters: save the settings to become the owner</span>
       {:else if owner && session.login?.required}
         <span>dead letters are stored for <b>{owner}</b></span>

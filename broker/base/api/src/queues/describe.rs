@@ -62,7 +62,7 @@ pub struct Queue {
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
     /// The principal on whose behalf the broker stores the queue's dead letters: the one that last set the dead-letter
-    /// topic. Null if there is no dead-letter topic, or if an earlier version stored that setting.
+    /// topic. Null if nobody has named one, or if an earlier version stored that setting.
     #[serde(default)]
     #[schema(required = true)]
     pub owner: Option<String>,
@@ -84,7 +84,7 @@ pub struct Queue {
     pub delayed_until: Option<i64>,
     /// Number of dead letters that the queue has stored.
     pub dead_letters: u64,
-    /// Number of failed records that were dropped because the queue has no dead-letter topic.
+    /// Number of failed records that were dropped because the queue's dead-letter topic is set to an empty string.
     pub discarded: u64,
     /// Number of offsets that retention or damage removed before they were finished.
     pub lost: u64,

@@ -217,6 +217,12 @@ pub fn topic_of(source: &TopicName) -> Result<TopicName, NameError> {
     TopicName::new(&format!("{source}{SUFFIX}"))
 }
 
+/// Whether a topic has the name of a default dead-letter topic. Such a topic keeps its records forever unless it has its
+/// own `retention.ms`, because a dead letter can be the only copy of a record.
+pub fn is_default_topic(name: &str) -> bool {
+    name.ends_with(SUFFIX)
+}
+
 /// How many of the last headers the broker has added; 0 if the broker did not create this dead letter.
 ///
 /// The broker's headers are the last ones, each once. [`ERROR`] is the first of them, and [`ORIGINAL_TOPIC`] is always

@@ -441,7 +441,8 @@ static KEYS: [ConfigKey; 34] = [
         name: "retention.ms",
         rule: "-1 (forever) or an integer from 0 to 2^53 - 1",
         effect: "how long records are kept. The broker deletes a segment when both its last append and its largest \
-                 timestamp are older than this. If that timestamp is in the future, only the last append counts",
+                 timestamp are older than this. If that timestamp is in the future, only the last append counts. \
+                 The default for a topic named TOPIC.dead-letter is -1",
         loss: Some(loss::RETENTION_MS),
         default: || json!(TopicConfig::RETENTION_MS_DEFAULT),
         check: |v| integer_in(v, -1, JSON_MAX),

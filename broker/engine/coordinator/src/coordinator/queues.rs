@@ -10,11 +10,12 @@ use std::sync::Arc;
 use levada_extension::TopicPartition;
 use levada_model::{
     ByteBudget, GroupName, LeaderEpoch, LockId, Offset, Principal, QueueConfig, QueueEpoch, QueueReceipt, ShareUse,
-    TopicId, TopicName, check_share, limits,
+    Tick, TopicId, TopicName, check_share, limits,
 };
 
 use super::Coordinator;
 use crate::queue::Queue;
+use crate::queue::host::QueueHost;
 use crate::records::QueueKey;
 use crate::{
     ConsumerAction, DeadRecords, KafkaMemberError, LockRefusal, MissingRecords, NewQueue, Now, Outline, OutlineRequest,
@@ -30,8 +31,16 @@ type QueueStep<T> = Step<Result<T, QueueRefusal>>;
 impl Coordinator {
     /// Makes the coordinator's queues count their memory in `budget`. Call it before the replay.
     #[must_use]
-    pub fn with_queue_memory(self, budget: ByteBudget) -> Self {
-        Self { queue_memory: budget, ..self }
+    pub fn with_queue_memory(mut self, budget: ByteBudget) -> Self {
+        self.queue_resources.memory = budget;
+        self
+    }
+
+    /// Lets the coordinator's queues move their waiting records out of memory. Call it before the replay.
+    #[must_use]
+    pub fn with_queue_host(mut self, host: Arc<dyn QueueHost>) -> Self {
+        self.queue_resources.host = host;
+        self
     }
 
     /// Creates a queue for the topic of `start`, or replaces its settings. The result is true if the queue is new. A
@@ -104,6 +113,18 @@ impl Coordinator {
             Some(new) => self.at_new_queue(now, name, &new, |queue| queue.reset(topics, Some(&new), starts)),
             None => self.at_queue(now, name, |queue| queue.reset(topics, None, starts)),
         }
+    }
+
+    /// Drops open records before a reset to `starts`, or without them before a deletion, so that no step grows with the
+    /// queue. Repeat it while the result is true.
+    pub fn shrink_queue(
+        &mut self,
+        now: Now,
+        topics: &dyn TopicsView,
+        name: &GroupName,
+        starts: Option<&[QueueStart]>,
+    ) -> QueueStep<bool> {
+        self.at_queue(now, name, |queue| queue.shrink(topics, starts))
     }
 
     /// Opens a finished record again, with all its deliveries. The result is false if the record is not finished.
@@ -250,6 +271,12 @@ impl Coordinator {
         self.at_existing(now, name, |queue| queue.truncate(partition, since, end, leader_epoch))
     }
 
+    /// The offsets from which retention must keep the records of partitions, because queues have delayed records there.
+    /// A partition can occur once for each queue.
+    pub fn retention_holds(&self, now: Tick) -> Vec<(TopicPartition, Offset)> {
+        self.queues.values().flat_map(|queue| queue.retention_holds(now)).collect()
+    }
+
     /// Up to `most` dead records of each partition, so that an unreadable one does not stop the others; `None` if there
     /// are none. Store their letters only when the steps so far are durable.
     pub fn dead_records(&self, name: &GroupName, most: u64) -> Option<DeadRecords> {
@@ -318,7 +345,7 @@ impl Coordinator {
 impl Coordinator {
     /// The queue of a name, which may have no state yet.
     pub(super) fn queue_entry(&mut self, name: &GroupName) -> &mut Queue {
-        self.queues.entry(name.clone()).or_insert_with(|| Queue::new(name.clone(), &self.queue_memory))
+        self.queues.entry(name.clone()).or_insert_with(|| Queue::new(name.clone(), &self.queue_resources))
     }
 
     /// Applies an accept of a transactional batch.
@@ -381,7 +408,7 @@ impl Coordinator {
         if self.groups.contains_key(name) {
             return Step::empty(Err(QueueRefusal::ConsumerGroup));
         }
-        if !self.is_queue(name) && self.queue_memory.of(&Principal::named(&new.creator)).is_exceeded() {
+        if !self.is_queue(name) && self.queue_resources.memory.of(&Principal::named(&new.creator)).is_exceeded() {
             return Step::empty(Err(QueueRefusal::MemoryFull));
         }
         if !self.queues.contains_key(name) {

@@ -5,11 +5,11 @@
 //! partition wins, whichever transaction ends first. A record outside of transactions therefore replaces all pending
 //! offsets of its partition: a commit, or the tombstone of a deleted group or topic.
 //!
-//! Offsets of a group without members expire, except those of processors. The time of `offsets_retention_ms` starts
-//! when the last member leaves, or at the last commit to a group without members. It is measured in ticks; after a
-//! restart the part before it comes from the time of day. Then each offset becomes a note that it has expired: a member
-//! that joins later learns why it starts again. A group that has only such notes is not listed, and is deleted after
-//! the same time again.
+//! Offsets of a group without members expire, except those of processors, once retention has removed the records at and
+//! after each of them. The group checks this each time that `offsets_retention_ms` has passed. That time starts when
+//! the last member leaves, or at the last commit to a group without members. It is measured in ticks; after a restart
+//! the part before it comes from the time of day. Each expired offset becomes a note: a member that joins later learns
+//! why it starts again. A group that has only such notes is not listed, and is deleted after the same time again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -314,13 +314,14 @@ impl Group {
     }
 
     /// The retention time has passed. If a transaction with offsets of the group is open, the time starts again: the
-    /// transaction will commit them, or end by its own time-out.
-    pub(super) fn expire(&mut self, ctx: &mut Context<'_>) {
-        if !self.pending.is_empty() {
+    /// transaction will commit them, or end by its own time-out. It also starts again while one of the offsets
+    /// still leads to records, because a group without offsets would skip or repeat records.
+    pub(super) fn expire(&mut self, ctx: &mut Context<'_>, topics: &dyn TopicsView) {
+        let committed = self.committed();
+        if !self.pending.is_empty() || committed.iter().any(|(at, position)| topics.retains(*at, position.offset)) {
             self.start_retention(ctx);
             return;
         }
-        let committed = self.committed();
         if committed.is_empty() {
             self.erase();
             return;

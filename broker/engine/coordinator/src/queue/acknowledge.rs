@@ -10,8 +10,8 @@ use std::sync::Arc;
 use levada_extension::TopicPartition;
 use levada_model::{LockId, Offset, QueueConfig, QueueEpoch, QueueReceipt, Timestamp, limits};
 
-use super::Queue;
 use super::runs::{RecordLocation, Run};
+use super::{Queue, STEP_RUNS_MAX};
 use crate::records::{AcceptedRun, RunRecord, RunState};
 use crate::timers::after;
 use crate::{
@@ -85,7 +85,7 @@ impl Queue {
         for partition in self.runs.dead_partitions().filter(|partition| self.position(*partition).is_some()) {
             let mut left = most;
             let from = from.get(&partition).copied().unwrap_or_default();
-            for Run { record, .. } in self.runs.dead_in(partition).filter(|run| run.record.offsets.end > from) {
+            for Run { record, .. } in self.runs.dead_from(partition, from) {
                 let start = record.offsets.start.max(from);
                 let count = (record.offsets.end.0 - start.0).min(left);
                 let RunState::Dead { reason } = &record.state else { unreachable!("the index has only dead runs") };
@@ -103,11 +103,11 @@ impl Queue {
                 left -= count;
             }
         }
-        if runs.is_empty() {
+        if runs.is_empty() || self.config().discards_dead() {
             return None;
         }
         Some(DeadRecords {
-            topic: self.config().dead_letter_topic.clone()?,
+            topic: self.config().dead_letter_topic.clone(),
             owner: self.head.owner.clone(),
             creator: self.head.creator.clone(),
             epoch: self.head.epoch?,
@@ -152,24 +152,32 @@ impl Queue {
         Ok(true)
     }
 
-    /// Finishes the dead records if the settings have no topic for their letters.
+    /// Whether a record that fails is kept for a dead letter.
+    pub(super) fn keeps_dead(&self) -> bool {
+        self.config().dead_letter_topic.is_some() || (!self.config().discards_dead() && self.host.is_upgraded())
+    }
+
+    /// A dead run that remains from before the settings discarded dead records.
+    pub(super) fn first_to_discard(&self) -> Option<RecordLocation> {
+        if self.runs.total().dead > 0 && self.config().discards_dead() { self.runs.first_dead() } else { None }
+    }
+
+    /// Finishes the first dead records if the settings discard them.
     pub(super) fn discard_dead(&mut self) {
-        if self.config().dead_letter_topic.is_none() {
-            let dead = self.runs.dead_partitions().flat_map(|partition| self.runs.dead_in(partition));
-            for location in dead.map(Run::location).collect::<Vec<_>>() {
-                self.head.counts.discarded += self.runs.finish(location);
-            }
+        for _ in 0..STEP_RUNS_MAX {
+            let Some(location) = self.first_to_discard() else { return };
+            self.head.counts.discarded += self.runs.finish(location);
         }
     }
 
-    /// Ends the locks and delays whose time is over.
+    /// Ends the locks whose time is over, and the first of such delays.
     pub(super) fn end_due_runs(&mut self, now: Now) {
-        while let Some((_, location)) = self.runs.first_due().filter(|(due, _)| *due <= now.tick) {
-            if self.runs.get(location).lock().is_some() {
-                self.expire(location);
-            } else {
-                self.runs.change(location, make_ready);
-            }
+        while let Some((_, location)) = self.runs.first_locked().filter(|(end, _)| *end <= now.tick) {
+            self.expire(location);
+        }
+        for _ in 0..STEP_RUNS_MAX {
+            let Some((_, location)) = self.runs.first_delayed().filter(|(end, _)| *end <= now.tick) else { return };
+            self.runs.change(location, make_ready);
         }
     }
 
@@ -244,10 +252,10 @@ impl Queue {
 
     /// Makes a run dead. Its keys continue when its letters are stored.
     fn kill(&mut self, location: RecordLocation, reason: Arc<str>) {
-        if self.config().dead_letter_topic.is_none() {
-            self.head.counts.discarded += self.runs.finish(location);
-        } else {
+        if self.keeps_dead() {
             self.runs.change(location, |run| (run.record.state, run.due) = (RunState::Dead { reason }, None));
+        } else {
+            self.head.counts.discarded += self.runs.finish(location);
         }
     }
 }

@@ -42,7 +42,7 @@ pub enum QueueRefusal {
     #[error("the memory for queues is full, so no queue or topic can be added: finish open records, or delete a queue")]
     MemoryFull,
     /// A record cannot return, because its partition may open no more.
-    #[error("the queue has its most open records: continue when its workers have finished some")]
+    #[error("the queue has no room for another open record: continue when its workers have finished some")]
     TooManyOpen,
     /// A record cannot return yet, because the step that finishes it would undo the return.
     #[error("the queue is still storing the dead letter of the record: try again")]

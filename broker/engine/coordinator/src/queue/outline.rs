@@ -9,7 +9,7 @@ use std::ops::Range;
 use levada_extension::TopicPartition;
 use levada_model::{LeaderEpoch, LockId, Offset, QueueConfig, Tick, limits};
 
-use super::Queue;
+use super::{Queue, STEP_RUNS_MAX};
 use crate::timers::after;
 use crate::{Due, MissingRecords, Now, Outline, OutlineForm, OutlineRequest, OutlineSpan, QueueScope};
 
@@ -126,7 +126,7 @@ impl Queue {
         let Some(next) = self.positions.get(partition).map(|position| position.next) else { return };
         let runs = self.runs.overlapping(*partition, offsets);
         let gone = runs.filter(|run| run.accepted_by.is_none() && (run.lock().is_none() || run.lock() == lock));
-        let gone: Vec<_> = gone.map(|run| run.record.offsets.clone()).collect();
+        let gone: Vec<_> = gone.take(STEP_RUNS_MAX).map(|run| run.record.offsets.clone()).collect();
         let mut count = 0;
         for run in gone {
             for location in self.runs.isolate(*partition, &(run.start.max(offsets.start)..run.end.min(offsets.end))) {

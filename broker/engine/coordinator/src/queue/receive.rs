@@ -129,12 +129,11 @@ impl Queue {
         Ok(count)
     }
 
-    /// How many more records a partition may open: what the others leave, and at least the rest of its even part. So a
-    /// partition that has taken all stops no other one.
+    /// How many more records a partition may open.
     pub(super) fn room(&self, partition: TopicPartition) -> Result<u64, QueueLimit> {
         let open = self.runs.counts(partition).open;
-        let unused = limits::QUEUE_OPEN_RECORDS_MAX.saturating_sub(self.runs.open_count());
-        let room = unused.max(self.even_part().saturating_sub(open));
+        // An older coordinator keeps each open record in memory, like a lock.
+        let room = if self.host.is_upgraded() { u64::MAX } else { self.unused_share(open, self.runs.total().open) };
         if room == 0 {
             Err(QueueLimit::OpenRecords)
         } else if !self.memory.0.budget().is_exceeded() {
@@ -146,14 +145,27 @@ impl Queue {
         }
     }
 
-    /// The open records that each partition may have, whatever the others have.
+    /// The locks that each partition may have, whatever the others have.
     pub(super) fn even_part(&self) -> u64 {
-        (limits::QUEUE_OPEN_RECORDS_MAX / self.positions.len() as u64).max(1)
+        (limits::QUEUE_LOCKS_MAX / self.positions.len() as u64).max(1)
+    }
+
+    /// The limit that stops a partition, if any.
+    pub(super) fn limit(&self, partition: TopicPartition) -> Option<QueueLimit> {
+        if self.free_locks(partition) == 0 { Some(QueueLimit::Locks) } else { self.room(partition).err() }
     }
 
     /// How many more records of a partition may be locked.
-    pub(super) fn free_locks(&self, partition: TopicPartition) -> u64 {
-        self.config().partition_locks_max.saturating_sub(self.runs.counts(partition).locked)
+    fn free_locks(&self, partition: TopicPartition) -> u64 {
+        let locked = self.runs.counts(partition).locked;
+        let of_queue = self.unused_share(locked, self.runs.total().locked);
+        self.config().partition_locks_max.saturating_sub(locked).min(of_queue)
+    }
+
+    /// What the other partitions leave of the queue's limit, and at least the rest of a partition's even part. So a
+    /// partition that has taken all stops no other one.
+    fn unused_share(&self, of_partition: u64, of_queue: u64) -> u64 {
+        limits::QUEUE_LOCKS_MAX.saturating_sub(of_queue).max(self.even_part().saturating_sub(of_partition))
     }
 
     /// The partitions of a scope that may have records to deliver. The one that has waited longest is the first.
@@ -292,7 +304,7 @@ impl Queue {
     fn fate(&self, now: Now, partition: TopicPartition, span: &Span) -> Fate {
         match (span.due, span.key) {
             (Due::Lost, _) => Fate::Lost,
-            (Due::Unreadable, _) if self.config().dead_letter_topic.is_none() => Fate::Discarded,
+            (Due::Unreadable, _) if !self.keeps_dead() => Fate::Discarded,
             (Due::Unreadable, _) => {
                 let header = self.config().delay_header.as_deref().unwrap_or_default();
                 let reason = format!("the header {header:?} has no time: expected {TIME_FORMS}");

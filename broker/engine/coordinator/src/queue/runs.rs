@@ -1,27 +1,32 @@
 //! The open records of a queue, as runs, with the indexes that let each step find its records without a scan.
 //!
-//! A changed run gives up its slot. At the end of a step it gets the lowest free one. So a queue never has more keys in
-//! the log than it had runs at one time.
+//! Any number of records can wait, so their indexes are [paged](super::paged). Only the locks always stay in memory.
 //!
 //! Not here: which change is allowed, and what follows from it.
 
 mod ready;
+mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 
 use levada_extension::TopicPartition;
-use levada_model::{CollectTree, LockId, Offset, ProducerId, Tick, Timestamp};
+use levada_model::{LockId, Offset, ProducerId, Tick, Timestamp};
 
-use crate::QueueScope;
+use super::host::QueueResources;
+use super::paged::{PageEntry, PagedMap};
+use crate::records::wire::Reader;
 use crate::records::{RunRecord, RunState};
+use crate::timers::{after, at_time};
+use crate::{Now, QueueScope};
 use ready::ReadyIndex;
+pub(super) use slots::ReplayedRuns;
+use slots::Slots;
 
 /// The record limit of a run with keys. A change of one record stores the keys of all others again.
 const KEYED_RUN_RECORDS_MAX: usize = 128;
-/// The approximate memory of a run, and of a record with a key, including their entries in the indexes.
-const RUN_BYTES: usize = 640;
-const KEY_BYTES: usize = 128;
+/// The approximate memory of a locked run in the indexes of locks.
+const LOCK_BYTES: usize = 256;
 
 /// A record, or the run that starts with it.
 pub(super) type RecordLocation = (TopicPartition, Offset);
@@ -48,26 +53,63 @@ pub(super) struct OpenCounts {
     pub(super) dead: u64,
 }
 
-#[derive(Clone, Debug, Default)]
+/// The delays that a partition has had since it last had no open records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PastDelays {
+    /// All delayed records were below this offset.
+    pub(super) end_offset: Offset,
+    /// When the last delay ends.
+    pub(super) end: Tick,
+}
+
+#[derive(Clone, Debug)]
 pub(super) struct Runs {
-    runs: BTreeMap<RecordLocation, Run>,
+    runs: PagedMap<RecordLocation, Run>,
     counts: BTreeMap<TopicPartition, OpenCounts>,
     /// The open records of all partitions.
-    open_count: u64,
+    total: OpenCounts,
     ready: ReadyIndex,
     /// All records with keys.
-    by_key: BTreeSet<(TopicPartition, u64, Offset)>,
-    by_due: BTreeSet<(Tick, RecordLocation)>,
+    by_key: PagedMap<(TopicPartition, u64, Offset), ()>,
+    by_delay_end: PagedMap<(Tick, RecordLocation), ()>,
+    by_lock_end: BTreeSet<(Tick, RecordLocation)>,
     by_lock: BTreeMap<LockId, BTreeSet<RecordLocation>>,
-    dead: BTreeSet<RecordLocation>,
-    reason_bytes: usize,
+    dead: PagedMap<RecordLocation, ()>,
+    past_delays: BTreeMap<TopicPartition, PastDelays>,
     /// The runs without slots.
     unstored: BTreeSet<RecordLocation>,
-    /// Slots whose stored runs are outdated.
-    outdated_slots: BTreeSet<u32>,
-    /// The slots below `slot_count` that have no run, including the outdated ones.
-    free_slots: BTreeSet<u32>,
-    slot_count: u32,
+    slots: Slots,
+}
+
+impl PageEntry for Run {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        self.record.write(bytes);
+        (self.due, self.accepted_by).write(bytes);
+        (self.delayed_releases, self.slot).write(bytes);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, String> {
+        let record = RunRecord::read(reader)?;
+        let (due, accepted_by) = PageEntry::read(reader)?;
+        let (delayed_releases, slot) = PageEntry::read(reader)?;
+        Ok(Self { record, due, accepted_by, delayed_releases, slot })
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.record.heap_bytes()
+    }
+}
+
+impl OpenCounts {
+    fn count(&mut self, record: &RunRecord, apply: fn(u64, u64) -> u64) {
+        self.open = apply(self.open, record.count());
+        match record.state {
+            RunState::Ready => {}
+            RunState::Delayed { .. } => self.delayed = apply(self.delayed, record.count()),
+            RunState::Locked { .. } => self.locked = apply(self.locked, record.count()),
+            RunState::Dead { .. } => self.dead = apply(self.dead, record.count()),
+        }
+    }
 }
 
 impl Run {
@@ -93,6 +135,10 @@ impl Run {
         self.record.deliveries.max(self.delayed_releases)
     }
 
+    fn is_delayed(&self) -> bool {
+        matches!(self.record.state, RunState::Delayed { .. })
+    }
+
     fn is_ready(&self) -> bool {
         self.record.state == RunState::Ready && self.accepted_by.is_none()
     }
@@ -112,12 +158,43 @@ impl Run {
 
 /// Lookups.
 impl Runs {
+    pub(super) fn new(resources: &QueueResources) -> Self {
+        Self {
+            runs: PagedMap::new(resources),
+            counts: BTreeMap::new(),
+            total: OpenCounts::default(),
+            ready: ReadyIndex::new(resources),
+            by_key: PagedMap::new(resources),
+            by_delay_end: PagedMap::new(resources),
+            by_lock_end: BTreeSet::new(),
+            by_lock: BTreeMap::new(),
+            dead: PagedMap::new(resources),
+            past_delays: BTreeMap::new(),
+            unstored: BTreeSet::new(),
+            slots: Slots::new(resources),
+        }
+    }
+
     pub(super) fn counts(&self, partition: TopicPartition) -> OpenCounts {
         self.counts.get(&partition).copied().unwrap_or_default()
     }
 
-    pub(super) fn open_count(&self) -> u64 {
-        self.open_count
+    pub(super) fn total(&self) -> OpenCounts {
+        self.total
+    }
+
+    pub(super) fn run_count(&self) -> usize {
+        self.runs.len()
+    }
+
+    pub(super) fn past_delays(&self, partition: TopicPartition) -> Option<PastDelays> {
+        self.past_delays.get(&partition).copied()
+    }
+
+    /// The run with the highest offsets of a partition.
+    pub(super) fn last(&self, partition: TopicPartition) -> Option<&Run> {
+        let (_, run) = self.runs.last_up_to((partition, Offset(u64::MAX)))?;
+        (run.record.partition == partition).then_some(run)
     }
 
     /// The partitions with open records.
@@ -127,7 +204,7 @@ impl Runs {
 
     /// The run that contains a record.
     pub(super) fn containing(&self, (partition, offset): RecordLocation) -> Option<&Run> {
-        let (_, run) = self.runs.range(..=(partition, offset)).next_back()?;
+        let (_, run) = self.runs.last_up_to((partition, offset))?;
         (run.record.partition == partition && offset < run.record.offsets.end).then_some(run)
     }
 
@@ -139,7 +216,7 @@ impl Runs {
     ) -> impl Iterator<Item = &Run> + use<'_> {
         let first = self.containing((partition, offsets.start)).map_or((partition, offsets.start), Run::location);
         let end = if offsets.is_empty() { first } else { (partition, offsets.end) };
-        self.runs.range(first..end).map(|(_, run)| run)
+        self.runs.iter_from(first).take_while(move |(location, _)| *location < end).map(|(_, run)| run)
     }
 
     /// Whether an open record has this key.
@@ -170,15 +247,18 @@ impl Runs {
 
     /// When the first delay ends.
     pub(super) fn first_delay_end(&self) -> Option<Timestamp> {
-        self.by_due.iter().find_map(|(_, location)| match self.get(*location).record.state {
-            RunState::Delayed { until } => Some(until),
-            _ => None,
-        })
+        let (_, location) = self.first_delayed()?;
+        if let RunState::Delayed { until } = self.get(location).record.state { Some(until) } else { None }
     }
 
-    /// The run whose lock or delay ends first.
-    pub(super) fn first_due(&self) -> Option<(Tick, RecordLocation)> {
-        self.by_due.first().copied()
+    /// The run whose delay ends first.
+    pub(super) fn first_delayed(&self) -> Option<(Tick, RecordLocation)> {
+        self.by_delay_end.first().map(|(key, ())| *key)
+    }
+
+    /// The run whose lock ends first.
+    pub(super) fn first_locked(&self) -> Option<(Tick, RecordLocation)> {
+        self.by_lock_end.first().copied()
     }
 
     /// The runs that a holder has locked, except those in transactions.
@@ -190,16 +270,18 @@ impl Runs {
         partitions_of(&self.dead)
     }
 
-    pub(super) fn dead_in(&self, partition: TopicPartition) -> impl Iterator<Item = &Run> {
-        self.dead.range(locations_of(partition)).map(|location| &self.runs[location])
+    /// The dead runs of a partition that have records from an offset on.
+    pub(super) fn dead_from(&self, partition: TopicPartition, from: Offset) -> impl Iterator<Item = &Run> {
+        let first = self.containing((partition, from)).map_or((partition, from), Run::location);
+        offsets_from(&self.dead, first).map(move |offset| self.get((partition, offset)))
+    }
+
+    pub(super) fn first_dead(&self) -> Option<RecordLocation> {
+        self.dead.first().map(|(location, ())| *location)
     }
 
     pub(super) fn get(&self, location: RecordLocation) -> &Run {
-        &self.runs[&location]
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.runs.len() * RUN_BYTES + self.by_key.len() * KEY_BYTES + self.reason_bytes
+        self.runs.get(location).expect("the caller has found it")
     }
 
     /// The records of an entry of the index.
@@ -219,8 +301,8 @@ impl Runs {
     }
 
     fn offsets_of_key(&self, partition: TopicPartition, key: u64) -> impl Iterator<Item = Offset> {
-        let of_key = self.by_key.range((partition, key, Offset(0))..=(partition, key, Offset(u64::MAX)));
-        of_key.map(|(_, _, offset)| *offset)
+        let later = self.by_key.iter_from((partition, key, Offset(0))).map(|(entry, ())| *entry);
+        later.take_while(move |entry| (entry.0, entry.1) == (partition, key)).map(|(.., offset)| offset)
     }
 }
 
@@ -230,7 +312,9 @@ impl Runs {
     pub(super) fn open(&mut self, run: Run) {
         let partition = run.record.partition;
         let keys = run.record.keys.clone();
-        self.by_key.extend(run.record.keyed().map(|(key, offset)| (partition, key, offset)));
+        for (key, offset) in run.record.keyed() {
+            self.by_key.insert((partition, key, offset), ());
+        }
         self.link_or_append(run);
         self.mark_ready_keys(partition, &keys);
     }
@@ -256,12 +340,15 @@ impl Runs {
             return self.link(run);
         };
         self.count(&run.record, u64::strict_add);
-        let joined = &mut self.runs.get_mut(&location).expect("it was found").record;
+        self.note_delay(&run);
+        let mut joined = self.runs.remove(location).expect("it was found");
+        let record = &mut joined.record;
         let size_bytes =
-            [&*joined, &run.record].map(|record| record.count() * u64::from(record.record_bytes)).iter().sum::<u64>();
-        joined.offsets.end = run.record.offsets.end;
-        joined.record_bytes = size_bytes.div_ceil(joined.count()).try_into().expect("an average of such numbers");
-        joined.keys.extend(run.record.keys);
+            [&*record, &run.record].map(|record| record.count() * u64::from(record.record_bytes)).iter().sum::<u64>();
+        record.offsets.end = run.record.offsets.end;
+        record.record_bytes = size_bytes.div_ceil(record.count()).try_into().expect("an average of such numbers");
+        record.keys.extend(run.record.keys);
+        self.runs.insert(location, joined);
     }
 
     /// Splits runs at both ends of a range. Returns the runs within it.
@@ -281,7 +368,7 @@ impl Runs {
         }
         let was_locked = run.lock().is_some();
         change(&mut run);
-        if was_locked && matches!(run.record.state, RunState::Delayed { .. }) {
+        if was_locked && run.is_delayed() {
             run.delayed_releases = run.delayed_releases.saturating_add(1);
         }
         let keys = run.record.keys.clone();
@@ -294,17 +381,35 @@ impl Runs {
         let run = self.unlink(location);
         let record = &run.record;
         for (key, offset) in record.keyed() {
-            self.by_key.remove(&(record.partition, key, offset));
+            self.by_key.remove((record.partition, key, offset));
             self.ready.remove((record.partition, offset), run.failures());
         }
         self.mark_ready_keys(record.partition, &record.keys);
+        if !self.counts.contains_key(&record.partition) {
+            self.past_delays.remove(&record.partition);
+        }
         record.count()
     }
 
     /// Removes all records of a partition from an offset on. Returns their number.
     pub(super) fn finish_from(&mut self, partition: TopicPartition, first: Offset) -> u64 {
-        let locations = self.isolate(partition, &(first..Offset(u64::MAX)));
-        locations.into_iter().map(|location| self.finish(location)).sum()
+        self.split((partition, first));
+        let mut count = 0;
+        while let Some(last) = self.last(partition).map(Run::location).filter(|(_, offset)| *offset >= first) {
+            count += self.finish(last);
+        }
+        count
+    }
+
+    /// Evicts the pages that lookups have loaded. Returns the memory that is left in use.
+    pub(super) fn evict(&mut self) -> usize {
+        self.runs.evict();
+        self.by_key.evict();
+        self.by_delay_end.evict();
+        self.dead.evict();
+        let indexes = self.by_key.memory_bytes() + self.by_delay_end.memory_bytes() + self.dead.memory_bytes();
+        let locks = self.by_lock_end.len() * LOCK_BYTES;
+        self.runs.memory_bytes() + indexes + locks + self.ready.evict() + self.slots.evict()
     }
 
     /// Lets a run start at this record, if it is open.
@@ -352,117 +457,120 @@ impl Runs {
         if run.is_ready() && run.record.keys.is_empty() {
             self.ready.insert(location, run.failures());
         }
-        if run.accepted_by.is_none() {
-            self.by_due.extend(run.due.map(|due| (due, location)));
+        self.note_delay(&run);
+        if run.accepted_by.is_none()
+            && let Some(due) = run.due
+        {
             if let Some(lock) = run.lock() {
+                self.by_lock_end.insert((due, location));
                 self.by_lock.entry(lock).or_default().insert(location);
+            } else {
+                self.by_delay_end.insert((due, location), ());
             }
         }
-        if let RunState::Dead { reason } = &run.record.state {
-            self.dead.insert(location);
-            self.reason_bytes += reason.len();
+        if run.is_dead() {
+            self.dead.insert(location, ());
         }
         self.runs.insert(location, run);
     }
 
     /// The opposite of [`link`](Self::link). The run loses its slot.
     fn unlink(&mut self, location: RecordLocation) -> Run {
-        let mut run = self.runs.remove(&location).expect("the caller has found it");
+        let mut run = self.runs.remove(location).expect("the caller has found it");
         self.count(&run.record, u64::strict_sub);
         match run.slot.take() {
-            Some(slot) => self.free(slot),
+            Some(slot) => self.slots.free(slot),
             None => _ = self.unstored.remove(&location),
         }
-        if run.record.keys.is_empty() {
+        if run.is_ready() && run.record.keys.is_empty() {
             self.ready.remove(location, run.failures());
         }
-        if let Some(due) = run.due {
-            self.by_due.remove(&(due, location));
+        match (run.due, run.lock()) {
+            (None, _) => {}
+            (Some(due), None) => _ = self.by_delay_end.remove((due, location)),
+            (Some(due), Some(lock)) => {
+                self.by_lock_end.remove(&(due, location));
+                if self.by_lock.get_mut(&lock).is_some_and(|locked| locked.remove(&location) && locked.is_empty()) {
+                    self.by_lock.remove(&lock);
+                }
+            }
         }
-        if let Some(lock) = run.lock()
-            && self.by_lock.get_mut(&lock).is_some_and(|locations| locations.remove(&location) && locations.is_empty())
-        {
-            self.by_lock.remove(&lock);
-        }
-        if let RunState::Dead { reason } = &run.record.state {
-            self.dead.remove(&location);
-            self.reason_bytes -= reason.len();
+        if run.is_dead() {
+            self.dead.remove(location);
         }
         run
     }
 
     fn count(&mut self, record: &RunRecord, apply: fn(u64, u64) -> u64) {
-        self.open_count = apply(self.open_count, record.count());
+        self.total.count(record, apply);
         let counts = self.counts.entry(record.partition).or_default();
-        counts.open = apply(counts.open, record.count());
-        match record.state {
-            RunState::Ready => {}
-            RunState::Delayed { .. } => counts.delayed = apply(counts.delayed, record.count()),
-            RunState::Locked { .. } => counts.locked = apply(counts.locked, record.count()),
-            RunState::Dead { .. } => counts.dead = apply(counts.dead, record.count()),
-        }
+        counts.count(record, apply);
         if counts.open == 0 {
             self.counts.remove(&record.partition);
         }
     }
+
+    fn note_delay(&mut self, run: &Run) {
+        if run.is_delayed()
+            && let Some(end) = run.due
+        {
+            let end_offset = run.record.offsets.end;
+            let past = self.past_delays.entry(run.record.partition).or_insert(PastDelays { end_offset, end });
+            *past = PastDelays { end_offset: past.end_offset.max(end_offset), end: past.end.max(end) };
+        }
+    }
 }
 
-/// Slots.
+/// The log.
 impl Runs {
-    /// The runs of a log, by slot. A run is dropped if it overlaps another one, which only damage can cause.
-    pub(super) fn load(stored: Vec<(u32, Run)>) -> Self {
-        let slot_count = stored.iter().map(|(slot, _)| slot + 1).max().unwrap_or(0);
-        let mut runs = Self { free_slots: (0..slot_count).collect_tree(), slot_count, ..Self::default() };
-        let by_location: BTreeMap<_, _> =
-            stored.into_iter().map(|(slot, run)| ((run.location(), slot), run)).collect_tree();
-        for ((location, slot), run) in by_location {
-            if runs.containing(location).is_some() {
-                runs.free(slot);
+    /// Takes the runs of a log. Their locks start again. A run is dropped if it overlaps another one, which only damage
+    /// can cause.
+    pub(super) fn load(&mut self, now: Now, replayed: &mut ReplayedRuns) {
+        self.slots.load(replayed);
+        while let Some((slot, record)) = replayed.pop_first() {
+            let due = match record.state {
+                RunState::Ready | RunState::Dead { .. } => None,
+                RunState::Delayed { until } => Some(at_time(now, until)),
+                RunState::Locked { duration_ms } => Some(after(now.tick, duration_ms)),
+            };
+            let run = Run { slot: Some(slot), ..Run::new(record, due) };
+            if self.containing(run.location()).is_some() {
+                self.slots.free(slot);
             } else {
-                runs.free_slots.remove(&slot);
-                runs.open(Run { slot: Some(slot), ..run });
+                self.open(run);
             }
         }
-        runs
     }
 
     /// Gives slots to the changed runs, and calls `store` for each slot that has changed.
     pub(super) fn take_changes(&mut self, mut store: impl FnMut(u32, Option<&RunRecord>)) {
         while let Some(location) = self.unstored.pop_first() {
-            let slot = self.free_slots.pop_first().unwrap_or(self.slot_count);
-            self.slot_count = self.slot_count.max(slot + 1);
-            self.outdated_slots.remove(&slot);
-            let run = self.runs.get_mut(&location).expect("the index has only open records");
-            run.slot = Some(slot);
-            store(slot, Some(&run.record));
+            let slot = self.slots.take();
+            let stored = self.runs.update(location, |run| {
+                run.slot = Some(slot);
+                store(slot, Some(&run.record));
+            });
+            stored.expect("the index has only open records");
         }
-        while let Some(slot) = self.outdated_slots.pop_first() {
-            store(slot, None);
-        }
-        while self.slot_count > 0 && self.free_slots.remove(&(self.slot_count - 1)) {
-            self.slot_count -= 1;
-        }
+        self.slots.take_outdated().into_iter().for_each(|slot| store(slot, None));
     }
 
-    /// The runs that have slots.
+    /// The runs that have slots. This loads all of them into memory.
     pub(super) fn stored(&self) -> impl Iterator<Item = (u32, &RunRecord)> {
-        self.runs.values().filter_map(|run| Some((run.slot?, &run.record)))
-    }
-
-    fn free(&mut self, slot: u32) {
-        self.free_slots.insert(slot);
-        self.outdated_slots.insert(slot);
+        self.runs.iter().filter_map(|(_, run)| Some((run.slot?, &run.record)))
     }
 }
 
-fn locations_of(partition: TopicPartition) -> RangeInclusive<RecordLocation> {
-    (partition, Offset(0))..=(partition, Offset(u64::MAX))
+/// The offsets that an index has in one partition, from a location on.
+fn offsets_from(index: &PagedMap<RecordLocation, ()>, first: RecordLocation) -> impl Iterator<Item = Offset> {
+    let later = index.iter_from(first).map(|(location, ())| *location);
+    later.take_while(move |(partition, _)| *partition == first.0).map(|(_, offset)| offset)
 }
 
 /// The partitions of an index, with one search for each.
-fn partitions_of(locations: &BTreeSet<RecordLocation>) -> impl Iterator<Item = TopicPartition> {
-    let firsts = std::iter::successors(locations.first(), |(partition, _)| {
-        locations.range((*partition, Offset(u64::MAX))..).next()
+fn partitions_of(index: &PagedMap<RecordLocation, ()>) -> impl Iterator<Item = TopicPartition> {
+    let firsts = std::iter::successors(index.first(), |((partition, _), ())| {
+        index.iter_from((*partition, Offset(u64::MAX))).next()
     });
-    firsts.map(|(partition, _)| *partition)
+    firsts.map(|((partition, _), ())| *partition)
 }

@@ -3,11 +3,9 @@
 use levada_model::ProducerId;
 
 use super::Queue;
-use super::runs::{Run, Runs};
 use super::transactions::Accept;
-use crate::records::{AcceptRecord, HeadRecord, PositionRecord, QueueKey, RunRecord, RunState, ShareMemberRecord};
+use crate::records::{AcceptRecord, HeadRecord, PositionRecord, QueueKey, RunRecord, ShareMemberRecord};
 use crate::saved::SavedQueue;
-use crate::timers::{after, at_time};
 use crate::{CoordinatorRecord, Now};
 
 /// The approximate memory of a position, including its last round and its counts.
@@ -25,8 +23,7 @@ impl Queue {
             (QueueKey::Head, _) => self.stored_head = value.map(HeadRecord::decode).transpose()?,
             (QueueKey::Position(at), _) => self.positions.load(at, value.map(PositionRecord::decode).transpose()?),
             (QueueKey::Member(id), _) => self.members.load(id, value.map(ShareMemberRecord::decode).transpose()?),
-            (QueueKey::Run(slot), Some(value)) => _ = self.replayed_runs.insert(slot, RunRecord::decode(value)?),
-            (QueueKey::Run(slot), None) => _ = self.replayed_runs.remove(&slot),
+            (QueueKey::Run(slot), _) => self.replayed_runs.set(slot, value.map(RunRecord::decode).transpose()?),
             (QueueKey::Accept(slot), Some(value)) => {
                 self.accepts.insert(slot, Accept { record: AcceptRecord::decode(value)?, producer });
             }
@@ -40,16 +37,7 @@ impl Queue {
         self.head = self.stored_head.clone().unwrap_or_default();
         self.count_for_creator();
         self.index_topics();
-        let mut stored = Vec::new();
-        for (slot, record) in std::mem::take(&mut self.replayed_runs) {
-            let due = match record.state {
-                RunState::Ready | RunState::Dead { .. } => None,
-                RunState::Delayed { until } => Some(at_time(now, until)),
-                RunState::Locked { duration_ms } => Some(after(now.tick, duration_ms)),
-            };
-            stored.push((slot, Run::new(record, due)));
-        }
-        self.runs = Runs::load(stored);
+        self.runs.load(now, &mut self.replayed_runs);
         for accept in self.accepts.values().cloned().collect::<Vec<_>>() {
             self.apply_accept(&accept);
         }
@@ -80,9 +68,9 @@ impl Queue {
             let value = self.members.get(&id).map(ShareMemberRecord::encode);
             records.push(QueueKey::Member(id).record(name, value));
         }
-        // Nothing is given back: beyond the budget, partitions stop opening records.
+        // Beyond the budget, partitions stop opening records.
         let position_bytes = self.positions.len() * POSITION_BYTES;
-        _ = self.memory.0.set(position_bytes + self.runs.memory_bytes() + self.outlines.memory_bytes());
+        _ = self.memory.0.set(position_bytes + self.runs.evict() + self.outlines.memory_bytes());
         let has_changed = std::mem::take(&mut self.has_news) || !records.is_empty();
         (records, has_changed)
     }

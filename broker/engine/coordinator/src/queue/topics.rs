@@ -4,7 +4,7 @@
 //! their start. So is a topic that is created, or created again, while it is the queue's own or a member subscribes to
 //! it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use levada_extension::TopicPartition;
 use levada_model::{CollectTree, Offset, PartitionIndex, QueueConfig, TopicId, TopicName, limits};
@@ -12,6 +12,9 @@ use levada_model::{CollectTree, Offset, PartitionIndex, QueueConfig, TopicId, To
 use super::Queue;
 use crate::records::PositionRecord;
 use crate::{NewQueue, QueueRefusal, QueueStart, TopicInfo, TopicsView};
+
+/// The number of runs that one step drops from a queue that is being reset or deleted.
+const DROPPED_RUNS_MAX: usize = 65_536;
 
 impl Queue {
     /// Whether a change of these topics may concern the queue.
@@ -32,6 +35,32 @@ impl Queue {
         }
     }
 
+    /// Works like [`follow_topics`](Self::follow_topics), unless the deleted topics have too many runs for one step. It
+    /// then drops some of these runs, and returns false.
+    pub(crate) fn try_follow_topics(&mut self, topics: &dyn TopicsView) -> bool {
+        let dropped = self.drop_last_runs(&|partition| (!topics.has(partition.topic)).then_some(Offset(u64::MAX)));
+        self.head.counts.lost += dropped;
+        if dropped == 0 {
+            self.follow_topics(topics);
+        }
+        dropped == 0
+    }
+
+    /// Prepares a reset to `starts`, or without them a deletion, if the queue has too many runs for one step. Returns
+    /// whether it has dropped some.
+    pub(crate) fn shrink(
+        &mut self,
+        topics: &dyn TopicsView,
+        starts: Option<&[QueueStart]>,
+    ) -> Result<bool, QueueRefusal> {
+        self.check_idle()?;
+        let Some(starts) = starts else { return Ok(self.drop_last_runs(&|_| Some(Offset(u64::MAX))) > 0) };
+        self.check_starts(topics, starts)?;
+        let offsets = starts.iter().flat_map(|start| &start.offsets);
+        let offsets: BTreeMap<_, _> = offsets.map(|&(partition, offset, _)| (partition, offset)).collect_tree();
+        Ok(self.drop_last_runs(&|partition| offsets.get(&partition).copied()) > 0)
+    }
+
     /// Moves partitions to other offsets. With `new`, the queue need not exist.
     pub(crate) fn reset(
         &mut self,
@@ -41,8 +70,7 @@ impl Queue {
     ) -> Result<(), QueueRefusal> {
         self.check_idle()?;
         self.follow_topics(topics);
-        self.check_topics(self.config(), starts.iter().map(|start| &start.topic))?;
-        starts.iter().try_for_each(|start| check_start(topics, start))?;
+        self.check_starts(topics, starts)?;
         if let Some(new) = new {
             self.create(new);
         }
@@ -128,6 +156,39 @@ impl Queue {
 
     pub(super) fn index_topics(&mut self) {
         self.topics = self.positions.iter().map(|(at, position)| (position.topic.clone(), at.topic)).collect_tree();
+    }
+
+    fn check_starts(&self, topics: &dyn TopicsView, starts: &[QueueStart]) -> Result<(), QueueRefusal> {
+        self.check_topics(self.config(), starts.iter().map(|start| &start.topic))?;
+        starts.iter().try_for_each(|start| check_start(topics, start))
+    }
+
+    /// Drops the last runs of the partitions that get a new start, if one step cannot drop all. Returns the number of
+    /// their records. The queue will read the dropped records from the new start on again, so a reset that is
+    /// interrupted loses none of them.
+    fn drop_last_runs(&mut self, new_start: &dyn Fn(TopicPartition) -> Option<Offset>) -> u64 {
+        if self.runs.run_count() <= DROPPED_RUNS_MAX {
+            return 0;
+        }
+        let mut runs_left = DROPPED_RUNS_MAX;
+        let mut count = 0;
+        for partition in self.runs.partitions() {
+            let Some(start) = new_start(partition) else { continue };
+            while runs_left > 0
+                && let Some(offsets) = self.runs.last(partition).map(|run| run.record.offsets.clone())
+            {
+                runs_left -= 1;
+                count += self.runs.finish((partition, offsets.start));
+                if offsets.end > start {
+                    self.outlines.remove(partition);
+                    self.positions.get_mut(&partition).expect("a run has a position").next = offsets.start.max(start);
+                }
+            }
+        }
+        if count > 0 {
+            self.invalidate_receipts();
+        }
+        count
     }
 
     /// The topics that the queue reads, and those that it will read as soon as they exist.

@@ -218,9 +218,9 @@ pub enum Due {
 /// Records whose dead letters must be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadRecords {
-    /// The topic for the dead letters.
-    pub topic: TopicName,
-    /// The owner of the queue. `None` if `topic` was set before queues had owners.
+    /// The topic for the dead letters. `None` sends those of each topic `T` to `T.dead-letter`.
+    pub topic: Option<TopicName>,
+    /// The owner of the queue. `None` without `topic`, and if `topic` was set before queues had owners.
     pub owner: Option<QueueOwner>,
     /// The principal that has created the queue.
     pub creator: Arc<str>,
@@ -357,9 +357,9 @@ pub struct QueuePartitionView {
 /// A limit that stops the delivery from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum QueueLimit {
-    /// The partition has `share.partition.max.record.locks` locked records.
+    /// The partition has `share.partition.max.record.locks` locked records, or its full share of the queue's locks.
     Locks,
-    /// The partition has its full share of the queue's open records.
+    /// The partition has as many open records as a node below feature level 19 can load.
     OpenRecords,
     /// The queues of the node use all their memory.
     Memory,

@@ -19,8 +19,8 @@ const RUN: u8 = 9;
 const ACCEPT: u8 = 10;
 const SHARE_MEMBER: u8 = 11;
 
-/// More runs than the limits allow. A load lists the free slots below the highest one, so it must not trust any number.
-const SLOTS_MAX: u32 = 1 << 24;
+/// The number of slots must fit into the type of a slot.
+const SLOTS_MAX: u32 = u32::MAX;
 
 /// Which record of a group a key identifies.
 #[derive(Clone, Debug, PartialEq, Eq)]

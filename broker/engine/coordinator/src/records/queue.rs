@@ -176,8 +176,20 @@ impl RunRecord {
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(64 + 8 * self.keys.len());
         bytes.put_u8(VERSION);
-        put_partition(&mut bytes, self.partition);
-        put_offsets(&mut bytes, &self.offsets);
+        self.append_to(&mut bytes);
+        bytes.into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let mut reader = Reader::open(bytes, VERSION)?;
+        let run = Self::read_from(&mut reader)?;
+        reader.end().map(|()| run)
+    }
+
+    /// Writes the fields that follow the version.
+    pub(crate) fn append_to(&self, bytes: &mut Vec<u8>) {
+        put_partition(bytes, self.partition);
+        put_offsets(bytes, &self.offsets);
         bytes.put_u32(self.record_bytes);
         bytes.put_u16(self.deliveries);
         bytes.put_u8(
@@ -196,20 +208,19 @@ impl RunRecord {
             }
             RunState::Dead { reason } => {
                 bytes.put_u8(3);
-                put_text(&mut bytes, reason);
+                put_text(bytes, reason);
             }
         }
         self.keys.iter().for_each(|key| bytes.put_u64(*key));
         if self.redrives > 0 {
             bytes.put_u32(self.redrives);
         }
-        bytes.into()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut reader = Reader::open(bytes, VERSION)?;
+    /// Reads what [`append_to`](Self::append_to) writes.
+    pub(crate) fn read_from(reader: &mut Reader<'_>) -> Result<Self, String> {
         let partition = reader.partition()?;
-        let offsets = read_offsets(&mut reader)?;
+        let offsets = read_offsets(reader)?;
         let record_bytes = reader.u32()?;
         let deliveries = reader.u16()?;
         let flags = reader.u8()?;
@@ -224,7 +235,7 @@ impl RunRecord {
         let key_count = if flags & 2 == 0 { 0 } else { offsets.end.0 - offsets.start.0 };
         let keys = (0..key_count).map(|_| reader.u64()).collect::<Result<_, _>>()?;
         let redrives = if flags & 4 == 0 { 0 } else { reader.u32()? };
-        reader.end().map(|()| Self { partition, offsets, record_bytes, deliveries, holder, state, keys, redrives })
+        Ok(Self { partition, offsets, record_bytes, deliveries, holder, state, keys, redrives })
     }
 }
 

@@ -36,6 +36,10 @@ impl TopicsView for Counting<'_> {
     fn ends(&self, id: TopicId) -> Vec<(PartitionIndex, Offset)> {
         self.topics.ends(id)
     }
+
+    fn retains(&self, partition: TopicPartition, offset: Offset) -> bool {
+        self.topics.retains(partition, offset)
+    }
 }
 
 fn commit(world: &mut World, group: &str, at: TopicPartition) {

@@ -34,6 +34,8 @@ pub(crate) struct Topics {
     topics: BTreeMap<TopicName, TopicInfo>,
     /// The end of every partition.
     pub(crate) end: u64,
+    /// The log start of every partition; `None` if retention has passed all offsets.
+    pub(crate) log_start: Option<u64>,
     /// The active version of every assignor.
     pub(crate) module_version: Option<u32>,
 }
@@ -86,6 +88,10 @@ impl TopicsView for Topics {
     fn ends(&self, id: TopicId) -> Vec<(PartitionIndex, Offset)> {
         let partitions = self.topics.values().filter(|info| info.id == id).flat_map(|info| &info.partitions);
         partitions.map(|partition| (*partition, Offset(self.end))).collect()
+    }
+
+    fn retains(&self, _: TopicPartition, offset: Offset) -> bool {
+        self.log_start.is_some_and(|start| start <= offset.0)
     }
 
     fn assignor_version(&self, _: &str) -> Option<u32> {

@@ -139,7 +139,10 @@ impl Log {
 
     /// A coordinator that has read the log and has not started.
     pub(crate) fn replayed(&self, options: &CoordinatorOptions) -> Coordinator {
-        let mut coordinator = Coordinator::new(options.clone());
+        self.replayed_into(Coordinator::new(options.clone()))
+    }
+
+    pub(crate) fn replayed_into(&self, mut coordinator: Coordinator) -> Coordinator {
         for entry in &self.0 {
             match entry {
                 Entry::Record { producer: Some(producer), key, value } => {

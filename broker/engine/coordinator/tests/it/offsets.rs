@@ -61,6 +61,21 @@ fn offsets_of_a_group_without_members_expire_after_the_last_commit() {
 }
 
 #[test]
+fn offsets_of_a_group_without_members_stay_until_retention_has_passed_all_of_them() {
+    let mut world = World::new(2);
+    world.commit_standalone(0, 5);
+    world.commit_standalone(1, 8);
+    for log_start in [0, 6, 8] {
+        world.topics.log_start = Some(log_start);
+        world.pass(120_000);
+        assert_eq!([world.committed(0), world.committed(1)], [Some(5), Some(8)]);
+    }
+    world.topics.log_start = Some(9);
+    world.pass(120_000);
+    assert_eq!([world.committed(0), world.committed(1)], [None, None]);
+}
+
+#[test]
 fn only_members_commit_while_a_group_has_members() {
     let mut world = World::new(1);
     world.joins("A");

@@ -1,6 +1,7 @@
 //! Queues: each rule with an example, and all rules against a naive model.
 
 mod acknowledgements;
+mod host;
 mod kit;
 mod lifetime;
 mod limits;
@@ -8,3 +9,4 @@ mod members;
 mod model;
 mod receives;
 mod transactions;
+mod waiting;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_log::Journal;
-use levada_node_context::Context;
 use levada_partition::LogDirectory;
+use levada_running_coordinators::Groups;
 use levada_threads::run_blocking;
 use tokio::time::{self, Instant, MissedTickBehavior, sleep_until};
 
@@ -28,7 +28,12 @@ pub(crate) enum Depth {
 }
 
 /// Runs the maintenance at every interval, until the future is dropped.
-pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, local: Arc<LocalRetention>, interval: Duration) {
+pub(crate) async fn run_regularly(
+    topics: Arc<TopicChanges>,
+    groups: Arc<Groups>,
+    local: Arc<LocalRetention>,
+    interval: Duration,
+) {
     let mut ticks = time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first tick comes at once, and the logs were just opened.
@@ -42,7 +47,7 @@ pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, local: Arc<LocalRet
         let context = topics.context();
         // A replica that starts needs a recent high watermark in its checkpoint.
         let is_light = number < FULL_RUN_PERIOD && context.is_alone() && !context.directory.is_full();
-        run(&topics, &local, if is_light { Depth::Light } else { Depth::Full }).await;
+        run(&topics, &groups, &local, if is_light { Depth::Light } else { Depth::Full }).await;
     }
 }
 
@@ -55,11 +60,12 @@ pub(crate) async fn follow_hangs(topics: Arc<TopicChanges>) {
 }
 
 /// Runs the maintenance of all topics once.
-pub(crate) async fn run(topics: &Arc<TopicChanges>, local: &Arc<LocalRetention>, depth: Depth) {
+pub(crate) async fn run(topics: &Arc<TopicChanges>, groups: &Groups, local: &Arc<LocalRetention>, depth: Depth) {
     topics.context().access.maintain();
+    topics.refresh_queue_holds(groups).await;
     topics.maintain_full_disk().await;
-    let context = topics.context().clone();
-    run_blocking(move || maintain_logs(&context, depth)).await;
+    let changes = topics.clone();
+    run_blocking(move || maintain_logs(&changes, depth)).await;
     local.apply().await;
     apply_retention(topics).await;
     let retiring: Vec<_> =
@@ -82,7 +88,8 @@ async fn full_disk_due(directory: &LogDirectory) {
 }
 
 /// Runs one round of maintenance on the logs. Blocks the thread.
-fn maintain_logs(context: &Context, depth: Depth) {
+fn maintain_logs(topics: &TopicChanges, depth: Depth) {
+    let context = topics.context();
     if context.directory.fenced().is_none() {
         context.save_time(false);
     }
@@ -101,7 +108,7 @@ fn maintain_logs(context: &Context, depth: Depth) {
         }
         partition.maintain_cache();
         let (topic, index) = partition.key();
-        let kept_from = image.kept_from(topic, index);
+        let kept_from = topics.kept_from(&image, topic, index);
         let maintained = if depth == Depth::Light && partition.postpone_maintenance(now) {
             are_all_synced = false;
             partition.retain(now, kept_from)

@@ -273,7 +273,8 @@ impl Parts {
         let reconciler =
             Reconciler::new(directory.clone(), metadata.clone(), context.catalog.clone(), replicas.clone());
         let topics = Arc::new(TopicChanges::new(context.clone(), reconciler, reserve));
-        let groups = Arc::new(Groups::new(&options.groups, context.clone(), topics.clone()));
+        let scratch_dir = start::scratch_dir(&context.data_dir);
+        let groups = Arc::new(Groups::new(&options.groups, context.clone(), topics.clone(), scratch_dir));
         let queues = Arc::new(Queues::new(context.clone(), groups.clone()));
         let transactions = Arc::new(Transactions::new(
             context.clone(),
@@ -372,6 +373,7 @@ impl Parts {
         context.spawn(update_internal_topics(context.clone()));
         context.spawn(maintenance::run_regularly(
             self.topics.clone(),
+            self.groups.clone(),
             self.local_retention.clone(),
             maintenance_interval,
         ));

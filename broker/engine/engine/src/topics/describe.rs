@@ -47,6 +47,10 @@ impl PlacedByKafka {
 pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
     let state = topic.state();
     let (partitioner_fallbacks, partitioner_fault) = topic.fallbacks.seen();
+    let mut effective_config = state.image.effective_config();
+    if super::kept::keeps_dead_letters(topic.name(), &state.image) {
+        effective_config.insert(levada_model::TopicConfig::RETENTION.to_owned(), (-1).into());
+    }
     TopicDescription {
         name: topic.name().clone(),
         id: topic.id(),
@@ -55,7 +59,7 @@ pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
         partition_count: state.active_count,
         partitions: describe_partitions(context, &state),
         config: state.image.config.clone(),
-        effective_config: state.image.effective_config(),
+        effective_config,
         partitioner_fallbacks,
         partitioner_fault,
         placed_by_kafka: if state.partitioner.is_some() { topic.placed_by_kafka.get() } else { 0 },

@@ -109,7 +109,8 @@ impl TopicChanges {
         let image = self.context.metadata.image();
         for partition in self.reopen_logs() {
             let (topic, index) = partition.key();
-            let retained = partition.retain(self.context.directory.deletion_range(), image.kept_from(topic, index));
+            let retained =
+                partition.retain(self.context.directory.deletion_range(), self.kept_from(&image, topic, index));
             if !self.fence_unless_temporary(retained) {
                 return;
             }

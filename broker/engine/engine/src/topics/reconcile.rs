@@ -225,10 +225,13 @@ impl Reconciler {
         topic: &'a Arc<TopicImage>,
         image: &'a Image,
     ) -> Result<Difference<'a>, OpenError> {
-        let config = topic.settings().map_err(|error| OpenError::Metadata {
+        let mut config = topic.settings().map_err(|error| OpenError::Metadata {
             path: format!("the settings of topic {name}"),
             detail: error.to_string(),
         })?;
+        if super::kept::keeps_dead_letters(name, topic) {
+            config.retention_ms = None;
+        }
         let running = self.catalog.get(name).map(|topic| (topic.clone(), topic.state_full()));
         let mut handles = vec![None; topic.partitions.len()];
         for (index, row) in topic.rows() {

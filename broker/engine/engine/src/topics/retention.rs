@@ -31,7 +31,7 @@ struct TieredLog {
     row: Arc<TierRow>,
     limits: RetentionLimits,
     log_start: Offset,
-    /// The records from here on stay: they are not stable, or in the active segment, or the table lacks them.
+    /// The records from here on stay: they are not stable, or in the active segment, or a table or queue needs them.
     kept_from: Offset,
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn apply_retention(topics: &Arc<TopicChanges>) {
     let context = topics.context();
     let image = context.metadata.image();
     let now = context.directory.deletion_range().earliest;
-    let logs = tiered_logs(context, &image);
+    let logs = tiered_logs(topics, &image);
     let deadline = Instant::now() + MANIFESTS_WAIT;
     let mut raised = Vec::new();
     for some in logs.chunks(PARTITIONS_AT_ONCE) {
@@ -55,7 +55,8 @@ pub(crate) async fn apply_retention(topics: &Arc<TopicChanges>) {
     }
 }
 
-fn tiered_logs(context: &Context, image: &Image) -> Vec<TieredLog> {
+fn tiered_logs(topics: &TopicChanges, image: &Image) -> Vec<TieredLog> {
+    let context = topics.context();
     let mut logs = Vec::new();
     for topic in context.catalog.topics().iter().filter(|topic| image.stored.contains_key(&topic.id())) {
         let state = topic.state();
@@ -69,7 +70,8 @@ fn tiered_logs(context: &Context, image: &Image) -> Vec<TieredLog> {
             let (id, index) = replica.key();
             let (Some(epoch), Some(row)) = (replica.leads_in(), image.tier(id, index).cloned()) else { continue };
             let log_start = row.start.unwrap_or_else(|| replica.local_start());
-            let kept_from = replica.last_stable_offset().min(replica.active_base()).min(image.kept_from(id, index));
+            let kept_from =
+                replica.last_stable_offset().min(replica.active_base()).min(topics.kept_from(image, id, index));
             if kept_from > log_start {
                 logs.push(TieredLog { replica, epoch, row, limits, log_start, kept_from });
             }

@@ -4,7 +4,7 @@
 //! between nodes, and `net=trace` also their fetches and heartbeats.
 
 mod any_node;
-mod availability;
+pub(crate) mod availability;
 mod balance;
 mod belonging;
 mod clocks;

@@ -8,6 +8,7 @@ mod obstacles;
 mod order;
 pub(crate) mod sessions;
 mod topics;
+mod waiting;
 
 use std::assert_matches;
 use std::fmt::Debug;

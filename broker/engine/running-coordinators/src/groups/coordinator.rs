@@ -22,7 +22,9 @@ use levada_coordinator::{
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
-use levada_model::{GroupName, InstanceId, LockId, MemberId, Principal, QueueConfig, QueueReceipt, TopicId, TopicName};
+use levada_model::{
+    GroupName, InstanceId, LockId, MemberId, Offset, Principal, QueueConfig, QueueReceipt, TopicId, TopicName,
+};
 use levada_topic_catalog::{PartitionHandle, refresh_marks};
 use tokio::time::timeout;
 
@@ -125,8 +127,7 @@ coordinator_calls! {
         -> QueueResult<()>;
     OncePerEpoch DeleteQueueOffsets = delete_queue_offsets(queue: GroupName, topics: Vec<TopicId>) -> QueueResult<()>
         => step(|machine, now, _| machine.delete_queue_offsets(now, &queue, &topics));
-    OncePerEpoch DeleteQueue = delete_queue(queue: GroupName) -> QueueResult<()>
-        => step(|machine, now, _| machine.delete_queue(now, &queue));
+    OncePerEpoch DeleteQueue = delete_queue(queue: GroupName) -> QueueResult<()>;
     Repeatable Queue = queue(queue: GroupName) -> Option<Box<QueueReport>>;
     Gathered QueuesAfter = queues_after(after: Option<GroupName>, count: usize) -> Vec<QueueReport>;
     Unconfirmed QueueTopic = queue_topic(queue: GroupName) -> QueueResult<TopicName>;
@@ -155,6 +156,9 @@ coordinator_calls! {
 
     OncePerEpoch ReturnRecord = return_record(queue: GroupName, record: ReturnedRecord) -> QueueResult<bool>
         => step(|machine, now, _| machine.return_record(now, &queue, &record));
+
+    // This needs feature level 19.
+    Gathered RetentionHolds = retention_holds() -> Vec<(TopicPartition, Offset)>;
 }
 
 impl GroupCoordinator {

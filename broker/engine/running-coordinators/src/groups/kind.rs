@@ -19,7 +19,7 @@ use super::assignors;
 use super::coordinator::GroupCall;
 use super::marks::refresh_soon;
 use super::responses::WaitingRequests;
-use crate::queue_types::{OutlineErrors, OwnWorkers};
+use crate::queue_types::{NodeHost, OutlineErrors, OwnWorkers};
 use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, Storing, outcome_of, transaction_end};
 
 /// The kind of the coordinators of groups.
@@ -30,6 +30,7 @@ pub struct GroupKind {
     pub(super) waiting: WaitingRequests,
     /// The memory budget of queues, which all coordinators of the node share.
     queue_memory: ByteBudget,
+    queue_host: Arc<NodeHost>,
     producer_expiration_ms: u64,
     /// One request at a time reads the outlines of a queue.
     pub(crate) outline_permits: PermitPoolsByKey<GroupName>,
@@ -52,6 +53,7 @@ impl GroupKind {
     pub(super) fn new(
         options: CoordinatorOptions,
         queue_memory: ByteBudget,
+        queue_host: NodeHost,
         producer_expiration_ms: u64,
         modules: Arc<Modules>,
     ) -> Self {
@@ -60,6 +62,7 @@ impl GroupKind {
             modules,
             waiting: WaitingRequests::default(),
             queue_memory,
+            queue_host: Arc::new(queue_host),
             producer_expiration_ms,
             outline_permits: PermitPoolsByKey::new(1, "reads of outlines"),
             outline_errors: OutlineErrors::default(),
@@ -89,6 +92,7 @@ impl Kind for GroupKind {
     fn machine(&self, _: PartitionIndex, _: LeaderEpoch) -> Coordinator {
         Coordinator::new(self.options.clone())
             .with_queue_memory(self.queue_memory.clone())
+            .with_queue_host(self.queue_host.clone())
             .with_producer_expiration(self.producer_expiration_ms)
     }
 

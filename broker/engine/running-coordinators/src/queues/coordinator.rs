@@ -9,7 +9,8 @@ use levada_coordinator::{
     NewQueue, QueueOwner, QueueRefusal, QueueStart, QueueView, ShareAssignment, ShareHeartbeat, Step,
 };
 use levada_engine_errors::GroupError;
-use levada_model::{GroupName, QueueConfig, TopicName};
+use levada_extension::TopicPartition;
+use levada_model::{GroupName, Offset, QueueConfig, TopicName};
 
 use crate::groups::{GroupCoordinator, GroupKind};
 use crate::queue_types::{QueueReport, QueueResult};
@@ -72,7 +73,20 @@ impl GroupCoordinator {
         starts: Vec<QueueStart>,
     ) -> Result<QueueResult<()>, GroupError> {
         self.learn_starts(&starts).await?;
+        self.shrink_queue(&queue, Some(&starts)).await?;
         Ok(self.step(|machine, now, topics| machine.reset_queue(now, topics, &queue, new, &starts)).await?)
+    }
+
+    pub(crate) async fn delete_queue(&self, queue: GroupName) -> Result<QueueResult<()>, GroupError> {
+        self.shrink_queue(&queue, None).await?;
+        Ok(self.step(|machine, now, _| machine.delete_queue(now, &queue)).await?)
+    }
+
+    /// Does not wait for the disk, because retention must run while it is full. A step that is lost can have released
+    /// only records that a worker has accepted, or an operator has dropped.
+    pub(crate) async fn retention_holds(&self) -> Result<Vec<(TopicPartition, Offset)>, GroupError> {
+        let now = self.context().directory.tick();
+        Ok(self.read_latest(|machine| machine.retention_holds(now)).await?)
     }
 
     pub(crate) async fn share_heartbeat(
@@ -109,6 +123,12 @@ impl GroupCoordinator {
             Err(QueueRefusal::NotFound) => Err(GroupError::NotFound(queue)),
             topic => Ok(topic),
         }
+    }
+
+    /// Drops open records until one step can reset or delete the queue. That step returns any refusal.
+    async fn shrink_queue(&self, queue: &GroupName, starts: Option<&[QueueStart]>) -> Result<(), GroupError> {
+        while self.step(|machine, now, topics| machine.shrink_queue(now, topics, queue, starts)).await? == Ok(true) {}
+        Ok(())
     }
 
     async fn learn_starts(&self, starts: &[QueueStart]) -> Result<(), GroupError> {

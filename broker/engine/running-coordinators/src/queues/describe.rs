@@ -7,7 +7,9 @@ use levada_api::{Queue, QueuePartition};
 use levada_coordinator::{QueueLimit, QueuePartitionView, QueueView};
 use levada_engine_errors::{GroupError, QueueError};
 use levada_extension::TopicPartition;
-use levada_model::{CollectTree, GroupName, Operation, Principal, QueueConfig, Resource, TopicName, ordered};
+use levada_model::{
+    CollectTree, GroupName, Operation, Principal, QueueConfig, Resource, TopicName, dead_letter, ordered,
+};
 use levada_partition::Isolation;
 use levada_threads::boxed;
 
@@ -100,10 +102,27 @@ impl Queues {
             worker_wait =
                 worker_wait.map(|_| "the webhook waits; to see why, you need describe on its topic".to_owned());
         }
+        let has_hidden_topics = view.partitions.iter().any(|partition| !self.sees(who, &partition.topic));
         view.partitions.retain(|partition| self.sees(who, &partition.topic));
         ordered::sort_by(&mut view.partitions, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let mut config = view.config.effective();
-        if view.config.dead_letter_topic.as_ref().is_some_and(|topic| !self.sees(who, topic)) {
+        let has_default_topics = view.config.dead_letter_topic.is_none()
+            && !view.config.discards_dead()
+            && self.context.metadata.image().nodes.is_upgraded();
+        if has_default_topics {
+            // The empty name would say that the queue discards dead letters, and several topics have no single name.
+            config.remove(QueueConfig::DEAD_LETTER_TOPIC);
+            let topics: BTreeSet<_> = topics_of(&view).collect_tree();
+            if !has_hidden_topics
+                && topics.len() == 1
+                && let Some(Ok(name)) = topics.first().map(|topic| dead_letter::topic_of(topic))
+            {
+                config.insert(QueueConfig::DEAD_LETTER_TOPIC.to_owned(), name.as_str().into());
+            }
+        }
+        if view.config.dead_letter_topic.as_ref().is_some_and(|topic| !self.sees(who, topic))
+            || (has_default_topics && has_hidden_topics)
+        {
             config.remove(QueueConfig::DEAD_LETTER_TOPIC);
             // An owner that has lost its permission must learn that.
             if **view.owner.as_ref().map_or(&view.creator, |owner| &owner.name) != *who.as_str() {
@@ -190,8 +209,10 @@ impl Queues {
 fn limit_text(view: &QueueView) -> Option<String> {
     let (stopped, limit) = view.partitions.iter().find_map(|part| Some((part, part.limit?)))?;
     let reason = match limit {
-        QueueLimit::Locks => "has as many locked records as share.partition.max.record.locks allows",
-        QueueLimit::OpenRecords => "has as many open records as it may have; it continues when some are finished",
+        QueueLimit::Locks => {
+            "has as many locked records as share.partition.max.record.locks and the limit of the queue allow"
+        }
+        QueueLimit::OpenRecords => "has as many open records as it may have until the upgrade of the cluster is final",
         QueueLimit::Memory => "opens no more records, because the memory for queues is full",
     };
     let delay_end = if limit == QueueLimit::Locks { None } else { view.first_delay_end };

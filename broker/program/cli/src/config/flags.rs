@@ -207,7 +207,8 @@ settings! {
     /// How long a new consumer group waits for more members before it assigns partitions. [default: 500ms]
     #[arg(long, env = "LEVADA_GROUP_INITIAL_REBALANCE_DELAY_MS", value_name = "MS")]
     group_initial_rebalance_delay_ms: Millis = node.engine.group_initial_rebalance_delay.into(),
-    /// How long the committed offsets of a consumer group are kept once it has no members. [default: 7d]
+    /// How long the committed offsets of a consumer group are kept at least, once it has no members. They also stay
+    /// as long as their records. [default: 7d]
     #[arg(long, env = "LEVADA_OFFSETS_RETENTION_MS", value_name = "MS")]
     offsets_retention_ms: Millis = node.engine.offsets_retention.into(),
     /// How long a shutdown waits for requests in progress. Requests have at most the first 500 ms to store or read

@@ -22,7 +22,11 @@ pub(crate) async fn of_alteration(client: &Client, topic: &Topic, change: &Alter
         return Ok(Vec::new());
     }
     // The default of the broker may not be the built-in one.
-    let default_ms = default_retention(client).await?.as_i64().filter(|ms| *ms >= 0);
+    let default_ms = if levada_model::dead_letter::is_default_topic(&topic.name) {
+        None
+    } else {
+        default_retention(client).await?.as_i64().filter(|ms| *ms >= 0)
+    };
     if !topic.config.contains_key(TopicConfig::RETENTION) {
         old.retention_ms = default_ms;
     }

@@ -190,7 +190,8 @@ async fn compare(
     }
     let mut effective = TopicConfig::effective(&config);
     if !config.contains_key(RETENTION) {
-        effective.insert(RETENTION.to_owned(), context.default_retention.clone());
+        let keeps_all = levada_model::dead_letter::is_default_topic(&old.name);
+        effective.insert(RETENTION.to_owned(), if keeps_all { json!(-1) } else { context.default_retention.clone() });
     }
     // Some defaults depend on the topic, so a setting that is not touched keeps the value that the broker reports.
     effective.retain(|name, _| old.config.get(name) != config.get(name));

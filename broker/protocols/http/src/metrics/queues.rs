@@ -21,7 +21,11 @@ const GAUGES: [Metric<Queue>; 3] = [
 
 const COUNTS: [Metric<Queue>; 3] = [
     ("queue_dead_letters", "Dead letters that the queue has stored", |queue| queue.dead_letters),
-    ("queue_discarded", "Failed records dropped because the queue has no dead-letter topic", |queue| queue.discarded),
+    (
+        "queue_discarded",
+        "Failed records dropped because the queue's dead-letter topic is set to an empty string",
+        |queue| queue.discarded,
+    ),
     ("queue_lost", "Offsets lost to retention or damage before the queue finished them", |queue| queue.lost),
 ];
 

@@ -143,10 +143,10 @@ fn with_accept(mut request: share_fetch::Request, first_offset: i64, last_offset
     request
 }
 
-/// The numbers of unfinished, locked and discarded records.
+/// The numbers of unfinished, locked and dead-lettered records.
 async fn counts(broker: &Broker) -> (u64, u64, u64) {
     let queue = broker.engine.describe_queue(&me(), &queue()).await.expect("a queue");
-    (queue.lag, queue.locked, queue.discarded)
+    (queue.lag, queue.locked, queue.dead_letters)
 }
 
 #[tokio::test]
@@ -247,7 +247,7 @@ async fn each_offset_of_a_batch_can_have_its_own_type() {
     let batches: &[Acknowledgement<'_>] = &[(0, 3, &[ACCEPT, RELEASE, RELEASE, GAP]), (4, 4, &[REJECT])];
     assert_eq!(worker.acknowledge(batches).await, ErrorCode::NONE);
     assert_eq!(worker.receive(None).await, "1-2#2");
-    assert_eq!(counts(&broker).await, (3, 3, 1));
+    levada_harness::patiently("the dead letter is stored", async || counts(&broker).await == (3, 3, 1)).await;
 }
 
 #[tokio::test]

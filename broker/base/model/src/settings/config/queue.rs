@@ -18,7 +18,7 @@ pub struct QueueConfig {
     set: BTreeMap<String, Value>,
     /// `delay.header`.
     pub delay_header: Option<String>,
-    /// `errors.deadletterqueue.topic.name`; none discards dead records.
+    /// `errors.deadletterqueue.topic.name`, if it names a topic. See also [`discards_dead`](Self::discards_dead).
     pub dead_letter_topic: Option<TopicName>,
     /// Whether `order` is `key`.
     pub is_ordered: bool,
@@ -65,7 +65,7 @@ static KEYS: [ConfigKey; 15] = [
         name: "delay.header",
         rule: "the name of a header, of at most 249 bytes and without spaces around it, or \"\"",
         effect: "the header that schedules a record. A record with this header is not delivered before the time in \
-                 the header",
+                 the header, and retention keeps the queue's unfinished records",
         loss: None,
         default: || json!(""),
         check: |v| v.as_str().is_some_and(|name| name.len() <= limits::NAME_BYTES_MAX && name == name.trim()),
@@ -73,8 +73,8 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: QueueConfig::DEAD_LETTER_TOPIC,
         rule: "the name of a topic, or \"\"",
-        effect: "the dead-letter topic. Without one, the queue counts and discards the records that it would \
-                 dead-letter",
+        effect: "the dead-letter topic. If it is not set, the dead letters of each topic go to TOPIC.dead-letter. If \
+                 it is set to \"\", the queue counts and discards the records that it would dead-letter",
         loss: None,
         default: || json!(""),
         check: |v| v.as_str().is_some_and(|name| name.is_empty() || TopicName::new(name).is_ok()),
@@ -159,7 +159,7 @@ static KEYS: [ConfigKey; 15] = [
         effect: "the maximum number of records per partition that can be locked at the same time",
         loss: None,
         default: || json!(2_000),
-        check: |v| is_in(v, 1..=limits::QUEUE_OPEN_RECORDS_MAX),
+        check: |v| is_in(v, 1..=limits::QUEUE_LOCKS_MAX),
     },
     ConfigKey {
         name: "share.record.lock.duration.ms",
@@ -226,6 +226,11 @@ impl QueueConfig {
             };
         }
         set.try_into()
+    }
+
+    /// Whether the dead-letter topic was set to `""`. If it is not set at all, each topic has its default one.
+    pub fn discards_dead(&self) -> bool {
+        self.dead_letter_topic.is_none() && self.set.contains_key(Self::DEAD_LETTER_TOPIC)
     }
 
     /// The settings that were set.
@@ -352,7 +357,8 @@ mod tests {
         assert_eq!(QueueConfig::from_json(&config.to_json()), Ok(config));
         let kafka = QueueConfig::default();
         assert_eq!((kafka.backoff_ms, kafka.deliveries_max, kafka.reads_committed), (0, 5, false));
-        assert_eq!(kafka.dead_letter_topic, None);
+        assert_eq!((kafka.discards_dead(), kafka.dead_letter_topic), (false, None));
+        assert_eq!(changed(QueueConfig::DEAD_LETTER_TOPIC, "").map(|config| config.discards_dead()), Ok(true));
     }
 
     #[test]

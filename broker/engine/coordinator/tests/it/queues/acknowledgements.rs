@@ -7,7 +7,7 @@ use levada_coordinator::LockRefusal::{self, Dead, DeliveredAgain, Finished, Unkn
 use levada_coordinator::RangeAcknowledgements;
 use levada_model::{LockId, Offset, QueueEpoch, QueueReceipt, limits};
 
-use super::kit::{DEAD_LETTERS, DELIVERIES, EXTEND, LOCK_MS, RELEASE, World, offsets, range, reject};
+use super::kit::{DEAD_LETTERS, DELIVERIES, DISCARDS, EXTEND, LOCK_MS, RELEASE, World, offsets, range, reject};
 use crate::kit::{group, partition};
 
 /// Checks that the only record is delivered after exactly so long, and returns its receipt.
@@ -109,7 +109,7 @@ fn an_extension_and_a_load_restart_the_lock_with_its_own_duration() {
 }
 
 #[test]
-fn a_failed_last_delivery_is_dead_and_is_discarded_without_a_topic_for_letters() {
+fn a_failed_last_delivery_is_dead_and_is_discarded_if_the_settings_say_so() {
     let mut world = World::with_records(3, &[(DELIVERIES, "1"), DEAD_LETTERS]);
     let receipts = world.receive(2);
     world.acknowledge(&receipts[..1], RELEASE);
@@ -121,7 +121,7 @@ fn a_failed_last_delivery_is_dead_and_is_discarded_without_a_topic_for_letters()
     assert_eq!(reasons, expected.map(|cause| format!("delivery 1 was the last one, and {cause}")));
     let receipts = world.receive(1);
     world.acknowledge(&receipts, RELEASE);
-    assert_eq!(world.put("t", &[]), Ok(false));
+    assert_eq!(world.put("t", &[DISCARDS]), Ok(false));
     let view = world.view();
     assert_eq!((view.counts.dead_letters, view.counts.discarded, view.partitions[0].open), (2, 1, 0));
 }
@@ -140,7 +140,7 @@ fn the_end_of_a_session_expires_only_its_locks() {
 
 #[test]
 fn ranges_of_a_partition_fail_together_if_one_lock_is_missing() {
-    let mut world = World::with_records(5, &[]);
+    let mut world = World::with_records(5, &[DISCARDS]);
     let lock = world.receive(4)[0].lock;
     world.receive(1);
     assert_eq!(by_ranges(&mut world, lock, &[(0..1, Accept), (3..5, Accept)]), Err(DeliveredAgain));

@@ -2,18 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use levada_coordinator::{
     Acknowledgement, Coordinator, Due, LockRefusal, NewQueue, Now, OffsetsMarker, Outline, OutlineRequest, OutlineSpan,
-    Producer, QueueReceive, QueueRefusal, QueueScope, QueueStart, QueueView, Step, TopicsView, TransactionOutcome,
+    PageLimits, Producer, QueueReceive, QueueRefusal, QueueScope, QueueStart, QueueView, Step, TopicsView,
+    TransactionOutcome,
 };
 use levada_extension::TopicPartition;
-use levada_model::{LeaderEpoch, LockId, Offset, QueueConfig, QueueEpoch, QueueReceipt, Tick, Timestamp, TopicName};
+use levada_model::{
+    ByteBudget, LeaderEpoch, LockId, Offset, QueueConfig, QueueEpoch, QueueReceipt, Tick, Timestamp, TopicName,
+};
 
+use super::host::Host;
 use crate::kit::{OPTIONS, Topics, group, next, partition, topic};
 use crate::log::{COMPACTIONS, Log};
 
 pub(super) const DEAD_LETTERS: (&str, &str) = (QueueConfig::DEAD_LETTER_TOPIC, "dead");
+pub(super) const DISCARDS: (&str, &str) = (QueueConfig::DEAD_LETTER_TOPIC, "");
 pub(super) const ORDERED: (&str, &str) = ("order", "key");
 pub(super) const DELIVERIES: &str = "share.delivery.count.limit";
 pub(super) const LOCK_MS: u64 = 30_000;
@@ -23,6 +29,8 @@ pub(super) const EXTEND: Acknowledgement = Acknowledgement::Extend { lock_ms: No
 
 pub(super) struct World {
     pub(super) coordinator: Coordinator,
+    pub(super) host: Arc<Host>,
+    pub(super) memory: ByteBudget,
     pub(super) topics: Topics,
     pub(super) log: Log,
     /// The records of each partition.
@@ -38,12 +46,27 @@ pub(super) struct World {
 }
 
 impl World {
-    /// A topic with so many partitions, and no queue.
+    /// A topic with so many partitions, and no queue. The pages are so small that a few records need the host.
     pub(super) fn without_queue(partitions: u32) -> Self {
+        Self::with_pages(partitions, PageLimits { entries_max: 4, cache_bytes_max: 0 })
+    }
+
+    /// One partition, and a queue whose pages have their usual size.
+    pub(super) fn with_real_pages(settings: &[(&str, &str)]) -> Self {
+        let mut world = Self::with_pages(1, PageLimits { entries_max: 128, cache_bytes_max: 256 << 10 });
+        assert_eq!(world.put("t", settings), Ok(true));
+        world
+    }
+
+    fn with_pages(partitions: u32, limits: PageLimits) -> Self {
+        let host = Host::new(limits);
+        let memory = ByteBudget::default();
         let mut topics = Topics::default();
         topics.set("t", 1, partitions);
         Self {
-            coordinator: Coordinator::new(OPTIONS),
+            coordinator: new_coordinator(&host, &memory),
+            host,
+            memory,
             topics,
             log: Log::default(),
             spans: BTreeMap::new(),
@@ -211,8 +234,14 @@ impl World {
     /// Lets time pass, and does the pending work.
     pub(super) fn pass(&mut self, ms: u64) {
         self.ms += ms;
-        self.step(Coordinator::tick);
-        assert!(self.coordinator.next_due().is_none_or(|due| due.0 > self.ms), "the tick has done all work");
+        loop {
+            let before = self.log.0.len();
+            self.step(Coordinator::tick);
+            if self.coordinator.next_due().is_none_or(|due| due.0 > self.ms) {
+                return;
+            }
+            assert!(self.log.0.len() - before > 10_000, "only a large tick leaves work");
+        }
     }
 
     /// Loads a new coordinator from the log. In most cases the log is compacted first.
@@ -221,7 +250,12 @@ impl World {
         if let Some(how) = COMPACTIONS.get(self.restarts % (COMPACTIONS.len() + 1)) {
             self.log = self.log.compacted(*how);
         }
-        self.coordinator = self.log.replayed(&OPTIONS);
+        self.reload();
+    }
+
+    /// Loads a new coordinator from the whole log.
+    pub(super) fn reload(&mut self) {
+        self.coordinator = self.log.replayed_into(new_coordinator(&self.host, &self.memory));
         self.step(|coordinator, now, _| coordinator.loaded(now));
     }
 
@@ -250,6 +284,10 @@ impl World {
         self.has_notified = step.queues.contains(&group());
         step.result
     }
+}
+
+fn new_coordinator(host: &Arc<Host>, memory: &ByteBudget) -> Coordinator {
+    Coordinator::new(OPTIONS).with_queue_host(host.clone()).with_queue_memory(memory.clone())
 }
 
 pub(super) fn new_queue() -> NewQueue {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use levada_coordinator::{Coordinator, Due, NewQueue, QueueLimit, QueueRefusal, QueueScope};
-use levada_model::{ByteBudget, GroupName, Principal, Timestamp, limits};
+use levada_coordinator::{Coordinator, NewQueue, QueueLimit, QueueRefusal, QueueScope};
+use levada_model::{ByteBudget, GroupName, Principal, limits};
 
 use super::kit::{DEAD_LETTERS, ORDERED, World, config, new_queue, range, reject};
 use crate::kit::{OPTIONS, group, topic};
@@ -17,18 +17,15 @@ fn with_memory(budget: &ByteBudget, partitions: u32, settings: &[(&str, &str)]) 
 }
 
 #[test]
-fn a_partition_uses_the_open_records_that_others_leave_and_these_keep_their_even_part() {
-    let mut world = World::new(50, &[]);
-    world.append_span(0, limits::QUEUE_OPEN_RECORDS_MAX - 1, None, Due::At(Timestamp(1)));
-    world.append(0, 2);
-    assert_eq!(world.receive_offsets(9), [limits::QUEUE_OPEN_RECORDS_MAX - 1]);
-    assert_eq!(world.view().partitions[0].limit, Some(QueueLimit::OpenRecords));
-    world.append_span(1, limits::QUEUE_OPEN_RECORDS_MAX / 50 - 1, None, Due::At(Timestamp(2)));
-    world.append(1, 2);
-    assert_eq!(world.receive(9).iter().map(|receipt| receipt.partition.0).collect::<Vec<_>>(), [1]);
-    assert_eq!(world.view().first_delay_end, Some(Timestamp(1)));
-    world.pass(1);
-    assert_eq!(world.receive_offsets(2), [0, 1], "its open records are still delivered");
+fn a_partition_uses_the_locks_that_others_leave_and_these_keep_their_even_part() {
+    let mut world = World::new(50, &[("share.partition.max.record.locks", "100000")]);
+    let even_part = limits::QUEUE_LOCKS_MAX / 50;
+    for (index, locks) in [(0, limits::QUEUE_LOCKS_MAX), (1, even_part)] {
+        world.append(index, locks + 1);
+        assert_eq!(world.receive(u64::MAX).len() as u64, locks);
+        assert_eq!(world.view().partitions[index as usize].limit, Some(QueueLimit::Locks));
+    }
+    assert_eq!(world.receive(1), []);
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use levada_coordinator::{Acknowledgement, Due, Producer, QueueReceive, RangeAcknowledgements, TransactionOutcome};
 use levada_model::{LockId, ProducerId, QueueReceipt, Timestamp};
 
-use super::kit::{DEAD_LETTERS, DELIVERIES, EXTEND, ORDERED, RELEASE, World, range, reject, scope};
+use super::kit::{DEAD_LETTERS, DELIVERIES, DISCARDS, EXTEND, ORDERED, RELEASE, World, range, reject, scope};
 use crate::kit::{group, next, partition, producer};
 
 const LOCKS_MAX: usize = 7;
@@ -54,12 +54,14 @@ impl Model {
         let texts = [deliveries_max.to_string(), LOCKS_MAX.to_string(), BACKOFF_MS.to_string()];
         let names = [DELIVERIES, "share.partition.max.record.locks", "retry.backoff.ms"];
         let mut settings: Vec<_> = names.into_iter().zip(texts.iter().map(String::as_str)).collect();
-        settings.extend(
-            [(ORDERED, is_ordered), (DEAD_LETTERS, has_letters)]
-                .iter()
-                .filter(|setting| setting.1)
-                .map(|setting| setting.0),
-        );
+        if is_ordered {
+            settings.push(ORDERED);
+        }
+        if !has_letters {
+            settings.push(DISCARDS);
+        } else if seed % 4 < 2 {
+            settings.push(DEAD_LETTERS);
+        }
         Self {
             world: World::new(2, &settings),
             partitions: [Vec::new(), Vec::new()],

@@ -110,6 +110,11 @@ impl DeadLetters {
         let at = runs[0].partition;
         let epoch = dead.epoch;
         let (topic, partition) = pass.queues.locate(at).await?;
+        let name = match &dead.topic {
+            Some(name) => name.clone(),
+            None => dead_letter::topic_of(topic.name())
+                .map_err(|error| format!("{error}; name a topic in {}", QueueConfig::DEAD_LETTER_TOPIC))?,
+        };
         let owner = self.owner_of(dead, topic.name())?;
         let meter = self.context.access.write_meter(&owner);
         if let Err(exceeded) = meter.check(Quota::BytesIn) {
@@ -118,7 +123,7 @@ impl DeadLetters {
             return Ok(());
         }
         let target = self
-            .target(&owner, std::slice::from_ref(topic.name()), &dead.topic)
+            .target(&owner, std::slice::from_ref(topic.name()), &name)
             .await
             .map_err(|error| explain(dead, error))?;
         self.context.disks.check_topic(&target.topic.state())?;
@@ -173,7 +178,7 @@ impl DeadLetters {
                 }
                 Err(reason) => {
                     let reason = format!("partition {}, offset {offset}: {reason}", at.partition);
-                    self.report(queue, &DeadLetterError::Refused { topic: dead.topic.clone(), reason }.into());
+                    self.report(queue, &DeadLetterError::Refused { topic: name.clone(), reason }.into());
                     pass.from.insert(at, offset.advance(1));
                 }
             }
@@ -191,7 +196,8 @@ impl DeadLetters {
     }
 
     /// A queue of an earlier version has not stored who named the topic. Then the letters for a topic's own topic of
-    /// dead letters belong to the operator, and all others to the queue's creator.
+    /// dead letters belong to the operator, and all others to the queue's creator. So do the letters of a queue that
+    /// names no topic.
     fn owner_of(&self, dead: &DeadRecords, source: &TopicName) -> Result<Owner, Failure> {
         let stored = match &dead.owner {
             Some(owner) if self.context.access.remembers_groups() => Principal::named(&owner.name),
@@ -199,7 +205,7 @@ impl DeadLetters {
                 let login = Login { groups: owner.groups.clone(), ..Login::default() };
                 Principal::new(&owner.name, login, RequestSource::default())
             }
-            None if is_topic_of(source, &dead.topic) => Principal::operator(),
+            None if dead.topic.as_ref().is_some_and(|name| is_topic_of(source, name)) => Principal::operator(),
             None => Principal::named(&dead.creator),
         };
         let who = self.context.access.owner(&stored);
@@ -219,5 +225,6 @@ fn explain(dead: &DeadRecords, error: DeadLetterError) -> Failure {
 /// `reason` begins with the name of the principal.
 fn without_owner(dead: &DeadRecords, reason: &str) -> Failure {
     let role = if dead.owner.is_some() { "the queue's owner" } else { "the queue has no owner, and its creator" };
-    format!("{role} {reason}; to become the owner, set {} again", QueueConfig::DEAD_LETTER_TOPIC).into()
+    let again = if dead.topic.is_some() { " again" } else { "" };
+    format!("{role} {reason}; to become the owner, set {}{again}", QueueConfig::DEAD_LETTER_TOPIC).into()
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use levada_access::Owner;
 use levada_engine_errors::{ProduceError, RecordFault, TopicError};
-use levada_model::{Operation, Record, Resource, TopicName, dead_letter};
+use levada_model::{Operation, Record, Resource, TopicConfig, TopicName, dead_letter};
 use levada_topic_catalog::Topic;
 
 use super::{DeadLetterError, DeadLetters};
@@ -42,7 +42,12 @@ impl DeadLetters {
         if !accepts_all && self.context.find_topic(name).await.map_err(TopicError::from)?.is_none() {
             self.context.access.check(who, Operation::Create, resource).map_err(TopicError::from)?;
         }
-        let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
+        let mut config = BTreeMap::new();
+        // A default dead-letter topic keeps its records without the setting.
+        if !dead_letter::is_default_topic(name.as_str()) {
+            config.insert(TopicConfig::RETENTION.to_owned(), (-1).into());
+        }
+        let new = CreateTopic { name: name.clone(), partitions: 1, config };
         let topic = self.topics.ensure_topic(who, new).await?;
         self.context.metadata.image().check_unmirrored(name).map_err(ProduceError::from)?;
         // The letter of a window has its state, which no producer has sent, and whose size is often the reason for the

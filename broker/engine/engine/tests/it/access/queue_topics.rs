@@ -1,11 +1,12 @@
 //! The topics of a queue: who may add one, who sees them, and who may name the one for dead letters.
 
-use levada_engine::{ConsumerAction, GroupStart, ShareHeartbeat};
+use levada_engine::{ConsumerAction, GroupStart, ShareHeartbeat, new_lock_id};
 use levada_harness::queues::Worker;
-use levada_harness::simulate;
+use levada_harness::{eventually, simulate};
 
 use super::*;
-use crate::queues::sessions::share_join;
+use crate::queues::sessions::{share_fetch, share_join};
+use crate::queues::{LETTERS_TOPIC, wait_for_letters};
 
 #[test]
 fn a_worker_cannot_add_a_topic_to_a_queue_that_has_its_own() {
@@ -16,6 +17,30 @@ fn a_worker_cannot_add_a_topic_to_a_queue_that_has_its_own() {
         assert_denied(node.share_heartbeat(&who, &group("q"), share_join("other")).await, "a may not alter group q");
         assert_eq!(node.describe_queue(&operator(), &group("q")).await.expect("it exists").topics, ["t"]);
         node.share_heartbeat(&who, &group("q"), share_join("t")).await.expect("it joins");
+    });
+}
+
+#[test]
+fn the_dead_letters_of_share_consumers_wait_until_the_creator_of_the_queue_may_write_them() {
+    simulate(1, async {
+        let (node, _) = open(&["t"]).await;
+        let who = grant(&node, "a", "read group q, read topic t").await;
+        let worker = Worker { who: operator(), ..Worker::new(&node, "q") };
+        let joined = node.share_heartbeat(&who, &worker.queue, share_join("t")).await.expect("it joins");
+        let partition = joined.and_then(|reply| reply.partitions?.pop_first()).expect("it has the partition");
+        send(&node, &operator(), "t", "job").await.expect("it is stored");
+        let lock = new_lock_id();
+        for _ in 0..5 {
+            node.share_fetch(&who, &worker.queue, share_fetch(lock, partition, 1)).await.expect("a fetch");
+            node.expire_locks(&worker.queue, lock).await;
+        }
+        eventually("the dead letter waits", async || {
+            worker.describe().await.waiting.is_some_and(|why| why.contains("a may not write topic t.dead-letter"))
+        })
+        .await;
+        grant(&node, "a", "write topic t.dead-letter").await;
+        wait_for_letters(&worker, 1).await;
+        assert_eq!(worker.describe().await.config[LETTERS_TOPIC], "t.dead-letter");
     });
 }
 

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::any_node::{keyed, send, stored};
 
 /// Creates the topic `t` with these replicas for each partition.
-pub(super) async fn create_on(cluster: &Cluster, replicas: &[&[u32]], config: &[(&str, Value)]) {
+pub(crate) async fn create_on(cluster: &Cluster, replicas: &[&[u32]], config: &[(&str, Value)]) {
     let new = CreateTopic { name: name("t"), partitions: replicas.len() as u32, config: set(config) };
     let replicas = replicas.iter().map(|nodes| nodes.iter().copied().map(NodeId).collect()).collect();
     cluster.node(1).create_topic_on(&me(), new, replicas).await.expect("a topic");

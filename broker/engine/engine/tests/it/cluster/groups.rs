@@ -23,7 +23,7 @@ pub(super) async fn coordinator(cluster: &Cluster, of: &str) -> u32 {
 }
 
 /// The name of a group that this node coordinates.
-pub(super) async fn group_at(cluster: &Cluster, node: u32) -> String {
+pub(crate) async fn group_at(cluster: &Cluster, node: u32) -> String {
     for name in (0..100).map(|number| format!("g{number}")) {
         if cluster.node(node).group_coordinator(&name).await.expect("a coordinator") == cluster.id(node) {
             return name;

@@ -105,6 +105,9 @@ async fn offsets_of_a_long_empty_group_expire_and_the_next_member_is_notified() 
     }
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 3)]);
     engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
+    // The offset stays as long as records after it.
+    fill(&engine, "t", 1, 3..4).await;
+    engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(4))]).await.expect("truncated");
     pass(&bench, &engine, WEEK_MS / 2).await;
     // The retention time continues after a restart.
     drop(super::kill(member.engine.clone(), vec![member]));
@@ -114,10 +117,11 @@ async fn offsets_of_a_long_empty_group_expire_and_the_next_member_is_notified() 
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 3)]);
     pass(&bench, &engine, 1_000).await;
     assert!(engine.group_offsets(&me(), &group("g")).await.map_or(true, |offsets| offsets.is_empty()));
+    fill(&engine, "t", 1, 4..7).await;
     let mut member = Member::join(&engine, "g", &["t"]).await;
     member.settled().await;
     let fetched = member.fetch().await;
-    assert_eq!(fetched.resets, [reset(0, ResetCause::Expired)]);
+    assert_eq!(fetched.resets, [reset(4, ResetCause::Expired)]);
     assert_eq!(member.values().len(), 3);
     member.commit().await.expect("committed");
     member.cursor = None;

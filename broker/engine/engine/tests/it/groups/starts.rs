@@ -134,7 +134,7 @@ async fn a_topic_that_replaces_another_under_its_readers_is_read_from_its_start(
 }
 
 #[tokio::test]
-async fn a_group_whose_offsets_have_expired_starts_again_and_reports_it() {
+async fn offsets_expire_only_without_later_records_and_the_group_then_starts_again_and_reports_it() {
     const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
     let (bench, _) = Bench::sim();
     let engine = open(&bench);
@@ -142,9 +142,12 @@ async fn a_group_whose_offsets_have_expired_starts_again_and_reports_it() {
     let member = Member::join_as(&engine, "g", latest()).await;
     engine.leave_group(&me(), &group("g"), &member.id).await.expect("it leaves");
     fill(&engine, "t", 1, 0..3).await;
-    pass(&bench, &engine, WEEK_MS - 1).await;
-    assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);
-    pass(&bench, &engine, 1).await;
+    for log_start in [0, 2, 3] {
+        engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(log_start))]).await.expect("truncated");
+        pass(&bench, &engine, WEEK_MS - 1).await;
+        assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);
+        pass(&bench, &engine, 1).await;
+    }
     let mut next = Member::join_as(&engine, "g", latest()).await;
     fill(&engine, "t", 1, 3..4).await;
     next.settled().await;

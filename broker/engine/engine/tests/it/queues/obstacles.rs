@@ -1,42 +1,14 @@
-//! What could stop a queue: a limit, a missing replica, a time in the wrong unit, an unfit topic for dead letters.
+//! What could stop a queue: a missing replica, a time in the wrong unit, an unfit topic for dead letters.
 
 use std::assert_matches;
 
 use levada_engine::CreateTopic;
 use levada_harness::{set, to};
-use levada_model::{Header, NodeId, Offset, limits};
+use levada_model::{Header, NodeId};
 use serde_json::json;
 
 use super::*;
 use crate::cluster::groups::set_offset;
-
-#[test]
-fn a_partition_at_its_limit_continues_when_retention_removes_its_open_records() {
-    with_queue(&[], async |_, other| {
-        let engine = &other.engine;
-        let open_max = limits::QUEUE_OPEN_RECORDS_MAX;
-        create(engine, "wide", 2, &[]).await;
-        let worker = Worker::create(engine, "w", "wide", &[("delay.header", "at")]).await;
-        let mut never = to(0, "never");
-        never.record.headers.push(Header { name: "at".to_owned(), value: Some("2099-01-01".into()) });
-        for _ in 0..10 {
-            offsets(&produce(engine, "wide", vec![never.clone(); open_max as usize / 10]).await);
-        }
-        offsets(&produce(engine, "wide", vec![to(0, "now")]).await);
-        expect(&worker, "").await;
-        assert!(
-            worker
-                .describe()
-                .await
-                .waiting
-                .is_some_and(|why| why.contains("open records") && why.contains("2099-01-01"))
-        );
-
-        engine.truncate_topic(&me(), &name("wide"), vec![(p(0), Offset(open_max))]).await.expect("it is truncated");
-        expect(&worker, "now").await;
-        assert_eq!(worker.describe().await.lost, open_max);
-    });
-}
 
 #[test]
 fn a_partition_without_its_replica_is_reported_until_it_can_be_read() {

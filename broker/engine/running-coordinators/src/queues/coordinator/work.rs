@@ -2,11 +2,12 @@
 //! locked.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_coordinator::{Acknowledgement, Coordinator, Now, QueueReceive, QueueScope, RangeAcknowledgements, Step};
 use levada_engine_errors::GroupError;
-use levada_model::GroupName;
+use levada_model::{GroupName, limits};
 use levada_reads::{IDLE_READS_MIN, isolation_of};
 use tokio::time::{Instant, timeout_at};
 
@@ -14,6 +15,9 @@ use super::outlines::{Obstacle, WantedOutline};
 use crate::groups::{GroupCoordinator, NEWS_WAIT, Watched};
 use crate::queue_types::{Outcomes, QueueResult, ReceiveReply, Refusals};
 use crate::shards::Stepped;
+
+/// How long one receive reads past records that must wait. The call must end before it counts as lost.
+const SCAN_WAIT: Duration = Duration::from_millis(limits::LEADER_WAIT_MS / 2);
 
 impl Outcomes {
     pub(crate) fn none() -> Self {
@@ -56,6 +60,8 @@ impl GroupCoordinator {
         let mut must_confirm = is_last;
         let mut receipts = Vec::new();
         let mut rounds_left = IDLE_READS_MIN;
+        let scan_deadline = Instant::now() + SCAN_WAIT;
+        let mut scanned = None;
         let result = loop {
             let mut obstacles = self.extend_outlines(&queue, &request.scope, request.max_records).await?;
             let outcomes = std::mem::replace(&mut outcomes, Outcomes::none());
@@ -75,7 +81,17 @@ impl GroupCoordinator {
                 Err(refusal) => break Err(refusal),
             };
             let first_refusals = refusals.take().unwrap_or(refused);
-            rounds_left -= 1;
+            let reached: u128 = wanted.iter().map(|outline| u128::from(outline.request.from.0)).sum();
+            if scanned.replace(reached).is_none_or(|before| reached <= before) {
+                rounds_left -= 1;
+            } else if Instant::now() >= scan_deadline {
+                rounds_left = 0;
+            } else {
+                // The scan must not outrun the disk.
+                for receipt in receipts.drain(..) {
+                    receipt.durable().await?;
+                }
+            }
             if delivery.runs.is_empty()
                 && rounds_left > 0
                 && self.may_find_more(&queue, &wanted, &mut obstacles, &mut must_confirm).await
@@ -113,7 +129,8 @@ impl GroupCoordinator {
                 let ready = machine.count_ready(now, &queue, &scope, most);
                 ready.map(|ready| (ready, self.wanted_outlines(machine, &queue, &scope)))
             });
-            let mut wanted = match step.await?.result {
+            let Stepped { result, receipt, .. } = step.await?;
+            let mut wanted = match result {
                 (Ok(0), wanted) => wanted,
                 // The receive returns the refusal.
                 (ready, _) => return Ok(ready.unwrap_or(1)),
@@ -132,6 +149,9 @@ impl GroupCoordinator {
             if has_failed || !can_read {
                 // The caller asks again with or without news.
                 let _ = timeout_at(deadline, woken.notified()).await;
+            } else {
+                // A scan past records that must wait must not outrun the disk.
+                receipt.durable().await?;
             }
         }
         Ok(0)

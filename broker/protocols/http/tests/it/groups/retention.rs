@@ -22,7 +22,7 @@ async fn visit(timed: &Timed, group: &str) -> Vec<(u64, u64)> {
 }
 
 #[tokio::test]
-async fn offsets_expire_only_in_empty_groups_and_the_next_fetch_reports_it() {
+async fn offsets_expire_only_in_empty_groups_that_retention_has_passed_and_the_next_fetch_reports_it() {
     let timed =
         Timed::start(|options| options.engine.offsets_retention = Duration::from_millis(RETENTION.unsigned_abs()))
             .await;
@@ -30,10 +30,15 @@ async fn offsets_expire_only_in_empty_groups_and_the_next_fetch_reports_it() {
     harness.topic("t").await;
     store_in(harness, "t", 0, 3).await;
     assert_eq!(visit(&timed, "h").await.len(), 3);
+    store_in(harness, "t", 0, 1).await;
+    assert_eq!(visit(&timed, "idle").await.len(), 4);
     let mut member = Member::join(harness, "g", &["t"]).await;
     timed.advance(500).await;
-    assert_eq!(member.until(|member| member.state() == "stable").await.len(), 3);
+    assert_eq!(member.until(|member| member.state() == "stable").await.len(), 4);
     member.commit().await.expect(200);
+    // H loses the only record that it has not read.
+    let before = json!({ "offsets": [{ "partition": 0, "before": 4 }] });
+    harness.json(Method::POST, "/v1/topics/t/truncate", &before).await.expect(200);
     // For three minutes the topic gets no records; G has a member, H has none.
     let mut silence = async |minutes: u32| {
         for _ in 0..3 * minutes {
@@ -43,11 +48,12 @@ async fn offsets_expire_only_in_empty_groups_and_the_next_fetch_reports_it() {
     };
     silence(3).await;
     assert_eq!(harness.get("/v1/groups/h").await.expect(404).code(), "group-not-found");
+    harness.get("/v1/groups/idle").await.expect(200);
     let mut late = Member::join(harness, "h", &["t"]).await;
     timed.advance(500).await;
     let records = late.until(|member| member.state() == "stable").await;
-    assert_eq!(places(&records), [(0, 0), (0, 1), (0, 2)]);
-    let reset = json!([{ "topic": "t", "partition": 0, "offset": 0, "cause": "expired" }]);
+    assert_eq!(places(&records), [(0, 0); 0]);
+    let reset = json!([{ "topic": "t", "partition": 0, "offset": 4, "cause": "expired" }]);
     assert_eq!(late.last["resets"], reset);
     late.fetch("").await;
     assert_eq!(late.last.get("resets"), None, "it is said once");
@@ -56,7 +62,7 @@ async fn offsets_expire_only_in_empty_groups_and_the_next_fetch_reports_it() {
     silence(2).await;
     member.leave().await.expect(204);
     store_in(harness, "t", 0, 1).await;
-    assert_eq!(visit(&timed, "g").await, [(0, 3)], "it continues at its commit");
+    assert_eq!(visit(&timed, "g").await, [(0, 4)], "it continues at its commit");
 }
 
 #[tokio::test]

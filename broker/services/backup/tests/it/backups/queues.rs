@@ -7,7 +7,9 @@ use std::sync::Arc;
 use levada_access::Secret;
 use levada_engine::QueueError;
 use levada_harness::queues::{Worker, accepting, summary};
+use levada_harness::{alter, produce, record};
 use levada_metadata::{Command, WebhookBody, WebhookImage};
+use levada_model::Header;
 
 use super::secrets::find;
 use super::topics::wanted;
@@ -33,6 +35,30 @@ async fn put_webhook(node: &Node, queue: &str) {
     };
     let put = Command::PutWebhook { queue: group(queue), webhook: Arc::new(webhook) };
     node.handle().propose_if(&me(), put, &|_| true).await.expect("it is stored");
+}
+
+#[test]
+fn a_restored_queue_keeps_its_delayed_records_from_retention() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        create(&node, "t", 1, &[]).await;
+        Worker::create(&node, "q", "t", &[("delay.header", "at")]).await;
+        let mut later = record("", "later");
+        later.record.headers.push(Header { name: "at".to_owned(), value: Some("2099-01-01".into()) });
+        produce(&node, "t", vec![later, record("", "now")]).await;
+        site.back_up().await;
+        site.lose_disk(1);
+
+        let (new, _) = site.restore().await;
+        let node = new.node(1);
+        alter(&node, "t", &[("retention.ms", 1.into())]).await;
+        pass(Duration::from_secs(1)).await;
+        node.run_maintenance().await;
+        let worker = Worker::new(&node, "q");
+        worker.pause(false).await;
+        assert_eq!(summary(&worker.receive(9).await), "now");
+        assert_eq!(worker.describe().await.delayed, 1);
+    });
 }
 
 #[test]
