@@ -9,6 +9,7 @@ mod logins_sql_and_store;
 mod mirrors_views_and_warnings;
 mod schemas_queues_and_state;
 mod views_tickets_and_rules;
+mod windows_joins_and_defaults;
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -25,6 +26,8 @@ use crate::program::{Printed, Server, http_client};
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../engine/engine/tests/fixtures");
 /// A restored node trusts the present date, so its retention would delete the records of a fixture.
 const NO_MAINTENANCE: &str = "--maintenance-interval-ms=3600000";
+/// The fields of recorded responses that the API no longer has. The changelog has an entry for each.
+const REMOVED_FIELDS: [&str; 1] = ["has_headers"];
 
 /// A request that changes nothing, with the response of the release just before it stopped.
 #[derive(Deserialize)]
@@ -157,11 +160,12 @@ async fn write_to_an_old_and_a_new_topic(broker: &Broker) {
     }
 }
 
-/// Whether a value is the old one, except for fields that were added.
+/// Whether a value is the old one, except for fields that were added, and for [`REMOVED_FIELDS`].
 fn extends(new: &Value, old: &Value) -> bool {
     match (new, old) {
         (Value::Object(new), Value::Object(old)) => {
-            old.iter().all(|(name, old)| new.get(name).is_some_and(|new| extends(new, old)))
+            let mut kept = old.iter().filter(|(name, _)| !REMOVED_FIELDS.contains(&name.as_str()));
+            kept.all(|(name, old)| new.get(name).is_some_and(|new| extends(new, old)))
         }
         (Value::Array(new), Value::Array(old)) => {
             new.len() == old.len() && new.iter().zip(old).all(|(new, old)| extends(new, old))

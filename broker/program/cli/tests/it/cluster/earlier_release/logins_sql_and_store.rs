@@ -20,19 +20,19 @@ const RELEASE: &str = "4c4060a5";
 const FIXTURE: &str = "cluster-4c4060a5";
 
 /// Runs commands at a node, with the token in a file.
-struct User<'a> {
-    server: &'a Server,
-    token_file: &'a Path,
+pub(super) struct User<'a> {
+    pub(super) server: &'a Server,
+    pub(super) token_file: &'a Path,
 }
 
 impl User<'_> {
     /// Spaces separate the arguments.
-    fn pipe(&self, line: &str, input: &str) -> Printed {
+    pub(super) fn pipe(&self, line: &str, input: &str) -> Printed {
         let mut command = self.server.command(&line.split(' ').collect::<Vec<_>>());
         run(command.env("LEVADA_TOKEN_FILE", self.token_file), input.as_bytes())
     }
 
-    fn levada(&self, line: &str) -> Printed {
+    pub(super) fn levada(&self, line: &str) -> Printed {
         self.pipe(line, "")
     }
 }
