@@ -6,11 +6,12 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use ipnet::IpNet;
 use thiserror::Error;
 
 /// The networks of IPv4 that are not globally routable: IANA's special-purpose registry, multicast and the reserved
 /// rest.
-const SPECIAL_V4: [([u8; 4], u32); 14] = [
+const SPECIAL_V4: [([u8; 4], u8); 14] = [
     ([0, 0, 0, 0], 8),
     ([10, 0, 0, 0], 8),
     ([100, 64, 0, 0], 10),
@@ -27,41 +28,33 @@ const SPECIAL_V4: [([u8; 4], u32); 14] = [
     ([224, 0, 0, 0], 3),
 ];
 /// All globally routable addresses of IPv6 are in this network (RFC 4291).
-const GLOBAL_V6: Network = Network::v6([0x2000, 0], 3);
+const GLOBAL_V6: IpNet = v6([0x2000, 0], 3);
 /// The special networks within it: the IETF's protocols with Teredo, documentation, 6to4, and documentation again.
-const SPECIAL_V6: [Network; 4] = [
-    Network::v6([0x2001, 0], 23),
-    Network::v6([0x2001, 0xdb8], 32),
-    Network::v6([0x2002, 0], 16),
-    Network::v6([0x3fff, 0], 20),
-];
+const SPECIAL_V6: [IpNet; 4] = [v6([0x2001, 0], 23), v6([0x2001, 0xdb8], 32), v6([0x2002, 0], 16), v6([0x3fff, 0], 20)];
 /// A gateway translates these to the IPv4 address in their last 32 bits (RFC 6052).
-const NAT64: Network = Network::v6([0x64, 0xff9b], 96);
+const NAT64: IpNet = v6([0x64, 0xff9b], 96);
 /// Loopback and the unspecified address of IPv6, and its obsolete forms of IPv4 addresses (RFC 4291, RFC 2765).
-const LOW_V6: [Network; 2] = [
-    Network::v6([0, 0], 96),
-    Network { first: IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0xffff, 0, 0, 0)), prefix_bits: 96 },
-];
+const LOW_V6: [IpNet; 2] =
+    [v6([0, 0], 96), IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0xffff, 0, 0, 0)), 96)];
 /// A network can translate these in the same way, with a gateway of its own (RFC 8215).
-const LOCAL_NAT64: Network =
-    Network { first: IpAddr::V6(Ipv6Addr::new(0x64, 0xff9b, 1, 0, 0, 0, 0, 0)), prefix_bits: 48 };
+const LOCAL_NAT64: IpNet = IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0x64, 0xff9b, 1, 0, 0, 0, 0, 0)), 48);
 /// The services of clouds for their machines that are not link-local.
-const CLOUD_SERVICES: [Network; 8] = [
+const CLOUD_SERVICES: [IpNet; 8] = [
     // AWS, with the credentials of EKS.
-    Network::v6([0xfd00, 0xec2], 32),
+    v6([0xfd00, 0xec2], 32),
     // Google.
-    Network::v6([0xfd20, 0xce], 64),
+    v6([0xfd20, 0xce], 64),
     // Azure. Its address looks globally routable.
-    Network::v4([168, 63, 129, 16], 32),
+    v4([168, 63, 129, 16], 32),
     // Alibaba.
-    Network::v4([100, 100, 100, 200], 32),
+    v4([100, 100, 100, 200], 32),
     // Oracle.
-    Network::v4([192, 0, 0, 192], 32),
-    Network::v6([0xfd00, 0xc1], 64),
+    v4([192, 0, 0, 192], 32),
+    v6([0xfd00, 0xc1], 64),
     // Scaleway.
-    Network::v6([0xfd00, 0x42], 120),
+    v6([0xfd00, 0x42], 120),
     // Akamai.
-    Network { first: IpAddr::V6(Ipv6Addr::new(0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1)), prefix_bits: 128 },
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1)), 128),
 ];
 
 /// One value of such a flag: `public`, or a name, an address or a network, each with an optional port.
@@ -106,13 +99,7 @@ pub enum Interface {
 enum Hosts {
     Public,
     Name(String),
-    Network(Network),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Network {
-    first: IpAddr,
-    prefix_bits: u32,
+    Network(IpNet),
 }
 
 impl AllowList {
@@ -124,7 +111,7 @@ impl AllowList {
             Hosts::Name(name) if name == "localhost" && address.is_loopback() => true,
             // Another party may control the name, and point it at what trusts this machine.
             Hosts::Name(_) => interface == Interface::Other && !is_of_machine(address),
-            Hosts::Network(network) => network.contains(address),
+            Hosts::Network(network) => network.contains(&address),
         })
     }
 
@@ -187,10 +174,10 @@ impl FromStr for AllowEntry {
             _ => (text, None),
         };
         let hosts = match hosts.strip_circumfix('[', ']') {
-            Some(inner) => Network::parse(inner).map(Hosts::Network),
+            Some(inner) => parse_network(inner).map(Hosts::Network),
             None if hosts == "public" => Some(Hosts::Public),
             None if is_name(hosts) => Some(Hosts::Name(hosts.to_ascii_lowercase())),
-            None => Network::parse(hosts).map(Hosts::Network),
+            None => parse_network(hosts).map(Hosts::Network),
         };
         Ok(Self { hosts: hosts.ok_or(AllowEntryError)?, port })
     }
@@ -201,51 +188,36 @@ impl fmt::Display for AllowEntry {
         match &self.hosts {
             Hosts::Public => f.write_str("public"),
             Hosts::Name(name) => f.write_str(name),
-            Hosts::Network(Network { first: IpAddr::V4(first), prefix_bits }) => write!(f, "{first}/{prefix_bits}"),
-            Hosts::Network(Network { first: IpAddr::V6(first), prefix_bits }) => write!(f, "[{first}/{prefix_bits}]"),
+            Hosts::Network(IpNet::V4(network)) => write!(f, "{network}"),
+            Hosts::Network(IpNet::V6(network)) => write!(f, "[{network}]"),
         }?;
         self.port.map_or(Ok(()), |port| write!(f, ":{port}"))
     }
 }
 
-impl Network {
-    const fn v4([a, b, c, d]: [u8; 4], prefix_bits: u32) -> Self {
-        Self { first: IpAddr::V4(Ipv4Addr::new(a, b, c, d)), prefix_bits }
-    }
-
-    const fn v6([first, second]: [u16; 2], prefix_bits: u32) -> Self {
-        Self { first: IpAddr::V6(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0)), prefix_bits }
-    }
-
-    /// Parses a network. It rejects `10.1.2.3/8`, which may mean the address or the network, and IPv4 in the form of
-    /// IPv6, which never matches.
-    fn parse(text: &str) -> Option<Self> {
-        let (first, prefix) = text.split_once('/').map_or((text, None), |(first, prefix)| (first, Some(prefix)));
-        let first: IpAddr = first.parse().ok()?;
-        let all_bits = if first.is_ipv4() { 32 } else { 128 };
-        let prefix_bits = prefix.map_or(Ok(all_bits), str::parse).ok().filter(|bits| *bits <= all_bits)?;
-        let is_first = bits_of(first).unbounded_shl(prefix_bits) == 0;
-        (is_first && first == first.to_canonical()).then_some(Self { first, prefix_bits })
-    }
-
-    fn contains(self, address: IpAddr) -> bool {
-        let equal_bits = (bits_of(self.first) ^ bits_of(address)).leading_zeros();
-        self.first.is_ipv4() == address.is_ipv4() && equal_bits >= self.prefix_bits
-    }
+const fn v4([a, b, c, d]: [u8; 4], prefix_bits: u8) -> IpNet {
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(a, b, c, d)), prefix_bits)
 }
 
-/// The first bit of the address is the highest.
-fn bits_of(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
-        IpAddr::V6(address) => address.to_bits(),
-    }
+const fn v6([first, second]: [u16; 2], prefix_bits: u8) -> IpNet {
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0)), prefix_bits)
+}
+
+/// Parses a network. It rejects `10.1.2.3/8`, which may mean the address or the network, and IPv4 in the form of IPv6,
+/// which never matches. The parser of `IpNet` would read `010` as 10, which URLs read as 8.
+fn parse_network(text: &str) -> Option<IpNet> {
+    let network = match text.split_once('/') {
+        Some((first, prefix_bits)) => IpNet::new(first.parse().ok()?, prefix_bits.parse().ok()?).ok()?,
+        None => IpNet::from(text.parse::<IpAddr>().ok()?),
+    };
+    let first = network.addr();
+    (first == network.network() && first == first.to_canonical()).then_some(network)
 }
 
 /// The address at which the packets arrive.
 fn translated(address: IpAddr) -> IpAddr {
     match address {
-        IpAddr::V6(inner) if NAT64.contains(address) || LOCAL_NAT64.contains(address) => {
+        IpAddr::V6(inner) if NAT64.contains(&address) || LOCAL_NAT64.contains(&address) => {
             let [.., a, b, c, d] = inner.octets();
             Ipv4Addr::new(a, b, c, d).into()
         }
@@ -254,15 +226,15 @@ fn translated(address: IpAddr) -> IpAddr {
 }
 
 fn is_global(address: IpAddr) -> bool {
-    if LOCAL_NAT64.contains(address) {
+    if LOCAL_NAT64.contains(&address) {
         return false;
     }
     let address = translated(address);
     if address.is_ipv4() {
-        let special = SPECIAL_V4.map(|(first, prefix_bits)| Network::v4(first, prefix_bits));
-        return !special.iter().chain(&CLOUD_SERVICES).any(|network| network.contains(address));
+        let special = SPECIAL_V4.map(|(first, prefix_bits)| v4(first, prefix_bits));
+        return !special.iter().chain(&CLOUD_SERVICES).any(|network| network.contains(&address));
     }
-    GLOBAL_V6.contains(address) && !SPECIAL_V6.iter().any(|network| network.contains(address))
+    GLOBAL_V6.contains(&address) && !SPECIAL_V6.iter().any(|network| network.contains(&address))
 }
 
 /// Whether the address means this machine, its link of the network, or the service that has its credentials in a cloud.
@@ -272,7 +244,7 @@ fn is_of_machine(address: IpAddr) -> bool {
         IpAddr::V4(address) => address.is_link_local() || address.is_loopback() || address.octets()[0] == 0,
         IpAddr::V6(address) => address.is_unicast_link_local(),
     };
-    is_local || CLOUD_SERVICES.iter().chain(&LOW_V6).any(|network| network.contains(address))
+    is_local || CLOUD_SERVICES.iter().chain(&LOW_V6).any(|network| network.contains(&address))
 }
 
 /// URLs read a host whose last label is a number as an address.

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use levada_model::{json, parse_base64};
 use md5::{Digest, Md5};
 use sha2::Sha256;
@@ -105,7 +106,9 @@ impl Encoding {
     fn decode(self, text: Cow<'_, str>) -> Result<Vec<u8>, Failure> {
         check_bytes(text.len() / 2)?;
         match self {
-            Self::Hex => decode_hex(text.trim()).ok_or(Failure::Invalid("expected pairs of hexadecimal digits")),
+            Self::Hex => HEXLOWER_PERMISSIVE
+                .decode(text.trim().as_bytes())
+                .map_err(|_| Failure::Invalid("expected pairs of hexadecimal digits")),
             Self::Base64 => parse_base64(text.trim()).ok_or(expected(&Type::Bytes)),
             Self::Ascii if !text.is_ascii() => Err(NOT_ASCII),
             Self::Utf8 | Self::Ascii => Ok(text.into_owned().into_bytes()),
@@ -115,10 +118,7 @@ impl Encoding {
     fn encode(self, bytes: &[u8]) -> Result<String, Failure> {
         check_bytes(bytes.len())?;
         match self {
-            Self::Hex => {
-                let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-                Ok(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect())
-            }
+            Self::Hex => Ok(HEXLOWER.encode(bytes)),
             Self::Base64 => Ok(BASE64_STANDARD.encode(bytes)),
             Self::Ascii if !bytes.is_ascii() => Err(NOT_ASCII),
             Self::Utf8 | Self::Ascii => {
@@ -213,13 +213,6 @@ fn encoding(call: &mut Call<'_>, index: usize) -> Result<Prepared<Encoding>, Sql
         "ascii" => Ok(Encoding::Ascii),
         _ => Err("unknown encoding: expected 'hex', 'base64', 'utf8' or 'ascii'".to_owned()),
     })
-}
-
-fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-    let bytes =
-        pairs.iter().map(|[high, low]| Some(char::from(*high).to_digit(16)? << 4 | char::from(*low).to_digit(16)?));
-    bytes.map(|byte| byte.map(|byte| byte as u8)).collect()
 }
 
 /// The names and positions of a path.

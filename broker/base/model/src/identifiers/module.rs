@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
@@ -41,7 +42,7 @@ impl ModuleDigest {
 
     /// The 64 hex digits without the prefix.
     pub fn hex(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        HEXLOWER.encode(&self.0)
     }
 }
 
@@ -55,21 +56,10 @@ impl FromStr for ModuleDigest {
     type Err = ModuleDigestError;
 
     fn from_str(text: &str) -> Result<Self, ModuleDigestError> {
-        let hex = text.strip_prefix("sha256:").ok_or(ModuleDigestError)?.as_bytes();
-        let (pairs, rest) = hex.as_chunks::<2>();
-        if pairs.len() != 32 || !rest.is_empty() {
-            return Err(ModuleDigestError);
-        }
-        let mut bytes = [0; 32];
-        for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
-            *byte = hex_digit(*high).ok_or(ModuleDigestError)? << 4 | hex_digit(*low).ok_or(ModuleDigestError)?;
-        }
-        Ok(Self(bytes))
+        let hex = text.strip_prefix("sha256:").ok_or(ModuleDigestError)?;
+        let bytes = HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).map_err(|_| ModuleDigestError)?;
+        bytes.try_into().map(Self).map_err(|_| ModuleDigestError)
     }
-}
-
-fn hex_digit(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
 }
 
 string_form!(ModuleDigest);
