@@ -180,12 +180,9 @@ impl Image {
     /// Whether each record of a topic replaces the row of its key: the topic is compacted, or SQL declares a table on
     /// it, or a processor reads it as a table.
     pub fn holds_table(&self, topic: &TopicName) -> bool {
-        // The first test saves parsing most declarations.
-        let texts = self.declarations.values().filter(|text| text.contains(topic.as_str()));
-        let mut declarations = texts.filter_map(|text| read_tree(text.as_str()).ok());
         let mut readers = self.processors.values().filter(|processor| processor.spec.source(topic).is_some());
         self.topics.get(topic).is_some_and(|topic| topic.is_compacted())
-            || declarations.any(|declared| declared["topic"] == topic.as_str() && declared["row"]["kind"] == "table")
+            || self.tables_on(topic).next().is_some()
             || readers.any(|reader| reader.spec.reads_as_table(topic))
     }
 
@@ -206,6 +203,20 @@ impl Image {
             .filter(|topic| TopicConfig::has_default_retention(&topic.config, default_ms))
             .map(|topic| topic.id)
             .collect_tree()
+    }
+
+    /// Whether SQL declares a table on a topic whose key format has strings without quotes.
+    pub fn has_unquoted_keys(&self, topic: &TopicName) -> bool {
+        self.tables_on(topic)
+            .any(|table| matches!(table["row"]["format"]["key"].as_str(), None | Some("text" | "kafka" | "delimited")))
+    }
+
+    /// The declarations of the tables on a topic.
+    fn tables_on(&self, topic: &TopicName) -> impl Iterator<Item = serde_json::Value> {
+        // The first test saves parsing most declarations.
+        let texts = self.declarations.values().filter(|text| text.contains(topic.as_str()));
+        let declarations = texts.filter_map(|text| read_tree(text.as_str()).ok());
+        declarations.filter(|declared| declared["topic"] == topic.as_str() && declared["row"]["kind"] == "table")
     }
 
     /// The persistent queries, by name.

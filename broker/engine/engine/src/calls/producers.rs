@@ -22,6 +22,15 @@ impl Engine {
         Ok(self.parts.context.metadata.image().wire_format_of(topic))
     }
 
+    /// Whether SQL declares a table on a topic whose key format has strings without quotes.
+    ///
+    /// # Errors
+    /// If `who` may not write to the topic.
+    pub fn has_unquoted_keys(&self, who: &Principal, topic: &TopicName) -> Result<bool, ProduceError> {
+        self.authorize(who, Operation::Write, Resource::Topic(topic))?;
+        Ok(self.parts.context.metadata.image().has_unquoted_keys(topic))
+    }
+
     /// The schema with which a produce would encode values, and the topic's format. None also if it is missing: the
     /// produce reports that.
     ///

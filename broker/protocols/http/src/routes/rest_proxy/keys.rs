@@ -8,6 +8,18 @@ use levada_model::{Record, WireFormat, json};
 
 use super::parts::ProxyFormat;
 
+/// Why a topic with a table of unquoted keys rejects a key that [`adds_quotes`].
+pub(super) const QUOTED_KEY: &str = "a JSON string keeps its quotes, so it would be a second row of the table on this \
+    topic, whose keys have none: send the key in the format binary or with the type STRING, or declare the table with \
+    KEY_FORMAT='JSON'";
+
+/// Whether a record writes a row whose key is a string in quotes. A tombstone writes none, and may delete such a row.
+pub(super) fn adds_quotes(record: &Record, format: ProxyFormat) -> bool {
+    format == ProxyFormat::Json
+        && record.value.is_some()
+        && record.key.as_ref().is_some_and(|key| key.starts_with(b"\""))
+}
+
 /// Gives the key the spelling of the topic's `wire.format`. `format` has read the key.
 pub(super) fn respell(record: &mut Record, format: ProxyFormat, wire: WireFormat) {
     if wire == WireFormat::Confluent

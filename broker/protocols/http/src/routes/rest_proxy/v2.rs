@@ -225,6 +225,11 @@ async fn store(
         Ok((parse(body, format, wire, partition)?, options.with_digest(|| digest(body, format, partition))))
     });
     let (((body, records), options), _held) = read.await?;
+    if let Some(index) = records.iter().position(|sent| keys::adds_quotes(&sent.record, format))
+        && target.engine.has_unquoted_keys(&target.who, &target.topic).map_err(refusal)?
+    {
+        return Err(with_code(invalid(&format!("/records/{index}"), "key", keys::QUOTED_KEY)));
+    }
     let schemas = match format.schema_type() {
         Some(kind) => find_schemas(&target, kind, body, &records).await?,
         None => [None, None],

@@ -31,7 +31,7 @@ use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
 use super::keys;
-use super::parts::ProxyFormat;
+use super::parts::{ProxyFormat, invalid};
 use super::schemas::{Selection, VersionChoice, choice};
 use super::{common_code, missing_partition};
 use crate::problems::produce;
@@ -223,7 +223,9 @@ impl Upload {
         let mut known = Known::new();
         let Target { engine, who, topic } = &self.to.target;
         let wire = engine.wire_format(who, topic).await.map_err(|error| produce::problem(error, produce::no_pointer));
+        let mut has_unquoted_keys = None;
         for parsed in parse_all(who, lines, first, self.to.options.once.clone(), self.intake.too_long()).await {
+            let parsed = parsed.and_then(|parsed| self.to.check_key(parsed, &mut has_unquoted_keys));
             prepared.push(match parsed.and_then(|parsed| Ok((parsed, wire.clone()?))) {
                 Ok((parsed, wire)) => self.to.prepare(parsed, wire, &mut known).await,
                 Err(problem) if problem.code == ErrorCode::InvalidJson => {
@@ -243,6 +245,20 @@ impl Upload {
 }
 
 impl Destination {
+    /// Rejects a key that would be a second row of a table. `has_unquoted_keys` keeps what the engine has said.
+    fn check_key(&self, parsed: Parsed, has_unquoted_keys: &mut Option<bool>) -> Result<Parsed, Problem> {
+        let key_form = &parsed.forms[RecordPart::Key as usize];
+        if !matches!(key_form, Some(Form::Plain(format)) if keys::adds_quotes(&parsed.record.record, *format)) {
+            return Ok(parsed);
+        }
+        if has_unquoted_keys.is_none() {
+            let Target { engine, who, topic } = &self.target;
+            let found = engine.has_unquoted_keys(who, topic);
+            *has_unquoted_keys = Some(found.map_err(|error| produce::problem(error, produce::no_pointer))?);
+        }
+        if *has_unquoted_keys == Some(true) { Err(invalid("/key", "data", keys::QUOTED_KEY)) } else { Ok(parsed) }
+    }
+
     async fn prepare(
         &self,
         Parsed { mut record, forms, once }: Parsed,

@@ -63,6 +63,32 @@ async fn v2_stores_binary_and_json_as_rest_proxy_does() {
 }
 
 #[tokio::test]
+async fn a_json_string_is_no_second_key_of_a_declared_table() {
+    let harness = start(1, json!({ "cleanup.policy": "compact" })).await;
+    let row = json!({ "records": [{ "key": 7, "value": { "n": 1 } }, { "key": "alice", "value": { "n": 1 } }] });
+    let objects = ["JSON", "STRING"].map(
+        |kind| json!({ "key": { "type": kind, "data": "alice" }, "value": { "type": "JSON", "data": { "n": 2 } } }),
+    );
+    for (format, is_rejected) in [("TEXT", true), ("KAFKA", true), ("DELIMITED", true), ("JSON", false)] {
+        let sql = format!("CREATE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KEY_FORMAT='{format}')");
+        harness.json(Method::POST, "/v1/sql", &json!({ "sql": sql })).await.expect(200);
+        let answer = v2(&harness, "/topics/t", "json", &row).await;
+        let reports = v3(&harness, V3, concatenated(&objects)).await;
+        if is_rejected {
+            assert_error(&answer.expect(422).json(), 422, "/records/1/key: a JSON string keeps its quotes");
+            assert_error(&reports[0], 400, "KEY_FORMAT='JSON'");
+            v2(&harness, "/topics/t", "json", json!({ "records": [{ "key": "bob" }] })).await.expect(200);
+        } else {
+            answer.expect(200);
+        }
+        assert_eq!(reports[1]["error_code"], 200);
+        harness.json(Method::POST, "/v1/sql", &json!({ "sql": "DROP TABLE t" })).await.expect(200);
+    }
+    let keys = column(&harness, "t", "key").await;
+    assert_eq!(keys.as_array().expect("a list")[..6], ["alice", "\"bob\""].repeat(3));
+}
+
+#[tokio::test]
 async fn v2_registers_a_schema_and_encodes_with_it_in_each_language() {
     let harness = start(1, json!({})).await;
     let records =

@@ -67,6 +67,7 @@ fn records() -> Vec<Row> {
         "write topic first, create topic first" => w.produce(who, &name("first"), one_record(Idempotence::No)).await;
         "write topic t" => w.begin_produce(who, &name("t"), one_record(Idempotence::No)).await;
         "write topic t" => w.wire_format(who, &name("t")).await;
+        "write topic t" => w.has_unquoted_keys(who, &name("t"));
         "write topic t" => w.value_schema(who, &name("t"), None).await;
         "write topic t" => w.produce_batches(who, &name("t"), batches(w, false)).await;
         "write topic t" => w.begin_kafka_batch(who, &name("t"), kafka_batch(w, false)).await;
