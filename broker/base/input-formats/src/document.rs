@@ -22,12 +22,15 @@ pub fn read_document(input: impl Read + Send) -> Result<String, InputError> {
     decode_document(&bytes).map(Cow::into_owned)
 }
 
-/// The text of UTF-8 or UTF-16, without a byte order mark. It does not copy UTF-8.
+/// The text of UTF-8, or of UTF-16 with a byte order mark. It removes the mark, and does not copy UTF-8.
 ///
 /// # Errors
 /// If the bytes are neither.
 pub fn decode_document(bytes: &[u8]) -> Result<Cow<'_, str>, InputError> {
     let (encoding, mark_bytes) = encoding::detect(bytes, None);
+    if mark_bytes == 0 && encoding::may_be_utf16(bytes) {
+        return Err(encoding::unmarked_utf16().and("save it as UTF-8"));
+    }
     let bytes = &bytes[mark_bytes..];
     encoding.decode_without_bom_handling_and_without_replacement(bytes).ok_or_else(|| {
         let error = InputError::value(format!("not {}; save the file as UTF-8", encoding.name())).fatal();

@@ -4,14 +4,19 @@
 use std::io::{self, BufRead as _, Read};
 use std::str::FromStr;
 
-use encoding_rs::{Decoder, DecoderResult, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Decoder, DecoderResult, UTF_8};
 
-use crate::InputError;
+use crate::error::Remedy;
 use crate::source::Source;
+use crate::{InputError, Options};
 
 /// A character encoding, by one of its names in the WHATWG Encoding Standard, such as `windows-1252` or `shift_jis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encoding(&'static encoding_rs::Encoding);
+
+impl Encoding {
+    pub(crate) const UTF_8: Self = Self(UTF_8);
+}
 
 impl FromStr for Encoding {
     type Err = String;
@@ -23,8 +28,15 @@ impl FromStr for Encoding {
 }
 
 /// The input as UTF-8. Input that is taken as UTF-8 is not checked, so that lines of text can have any bytes.
-pub(crate) fn decode(mut source: Source<'_>, stated: Option<Encoding>) -> Result<Source<'_>, InputError> {
-    let (encoding, mark_bytes) = detect(&source.head()?, stated);
+pub(crate) fn decode<'a>(mut source: Source<'a>, options: &Options) -> Result<Source<'a>, InputError> {
+    let head = source.head()?;
+    let (encoding, mark_bytes) = detect(&head, options.encoding);
+    let ends_lines_with_zero = options.terminator.as_ref().is_some_and(|terminator| terminator.contains(&0));
+    if mark_bytes == 0 && options.encoding.is_none() && !ends_lines_with_zero && may_be_utf16(&head) {
+        let utf16 = Remedy { option: "encoding", value: "utf-16le|utf-16be", effect: "reads it as such" };
+        let bytes = Remedy { option: "encoding", value: "utf-8", effect: "keeps its bytes" };
+        return Err(unmarked_utf16().with(utf16).with(bytes));
+    }
     source.consume(mark_bytes);
     if encoding == UTF_8 {
         return Ok(source);
@@ -34,27 +46,17 @@ pub(crate) fn decode(mut source: Source<'_>, stated: Option<Encoding>) -> Result
 
 /// The encoding, and the length of the byte order mark.
 pub(crate) fn detect(head: &[u8], stated: Option<Encoding>) -> (&'static encoding_rs::Encoding, usize) {
-    let stated = stated.map(|stated| stated.0);
-    // Binary lines can begin like UTF-16. Real UTF-16 has a zero byte in each line break, space and digit.
-    let marked = encoding_rs::Encoding::for_bom(head)
-        .filter(|&(marked, _)| marked == UTF_8 || head.contains(&0) || head.len() == 2 || stated == Some(marked));
-    marked.unwrap_or_else(|| (stated.or_else(|| unmarked_utf16(head)).unwrap_or(UTF_8), 0))
+    encoding_rs::Encoding::for_bom(head).unwrap_or((stated.map_or(UTF_8, |stated| stated.0), 0))
 }
 
-/// UTF-16 without a mark begins with ASCII characters, each with a zero byte. Its line breaks have one too.
-fn unmarked_utf16(head: &[u8]) -> Option<&'static encoding_rs::Encoding> {
-    let (encoding, ascii) = match *head {
-        [first, 0, second, 0, ..] => (UTF_16LE, [first, second]),
-        [0, first, 0, second, ..] => (UTF_16BE, [first, second]),
-        _ => return None,
-    };
-    let (text, _) = encoding.decode_without_bom_handling(head);
-    // The head can end in the middle of its line break.
-    let has_line_break = text.contains('\n') || head.len() % 2 == 1 && head.ends_with(b"\0\n");
-    let is_text = ascii.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace())
-        && !text.contains('\0')
-        && (has_line_break || text.starts_with(['{', '[']) || text.is_ascii() && head.len() >= 16);
-    is_text.then_some(encoding)
+/// Whether the first line or its line break has a zero byte. ASCII in UTF-16 is valid UTF-8, so no decoder rejects it.
+pub(crate) fn may_be_utf16(head: &[u8]) -> bool {
+    let line_bytes = head.iter().position(|&byte| byte == b'\n').map_or(head.len(), |end| end + 2);
+    head[..line_bytes.min(head.len())].contains(&0)
+}
+
+pub(crate) fn unmarked_utf16() -> InputError {
+    InputError::value("the input has a zero byte, like UTF-16 without a byte order mark").at(1).fatal()
 }
 
 struct Decoded<'a> {

@@ -52,6 +52,11 @@ pub(crate) struct Remedy {
     pub(crate) effect: &'static str,
 }
 
+impl Remedy {
+    pub(crate) const TEXT_COLUMNS: Self =
+        Self { option: "text_columns", value: "NAME", effect: "keeps a column as text" };
+}
+
 impl InputError {
     /// The cause and the remedies, without the line.
     pub fn message(&self, door: Door) -> String {

@@ -32,6 +32,8 @@ type LocatedValue = (u64, Box<RawValue>);
 pub(crate) struct JsonValues<'a> {
     source: Source<'a>,
     splits_arrays: bool,
+    /// Whether the user has not said what an array means.
+    is_format_assumed: bool,
     stops_at_array_faults: bool,
     bytes_max: usize,
     /// Whole lines with valid values, of which those from `at` on are not returned yet.
@@ -42,6 +44,7 @@ pub(crate) struct JsonValues<'a> {
     /// The first line of the array whose elements come next.
     array_line: Option<u64>,
     has_had_values: bool,
+    has_had_array: bool,
 }
 
 impl<'a> JsonValues<'a> {
@@ -49,6 +52,7 @@ impl<'a> JsonValues<'a> {
         Self {
             source,
             splits_arrays: options.format == Format::Array,
+            is_format_assumed: options.is_format_assumed,
             stops_at_array_faults: options.stops_at_array_faults,
             bytes_max: options.value_bytes_max,
             lines: Vec::new(),
@@ -56,6 +60,7 @@ impl<'a> JsonValues<'a> {
             line: 1,
             array_line: None,
             has_had_values: false,
+            has_had_array: false,
         }
     }
 
@@ -70,7 +75,11 @@ impl<'a> JsonValues<'a> {
                     None => continue,
                 }
             }
+            let is_first = !self.has_had_values;
             if self.splits_arrays && self.enter_array()? {
+                if !is_first {
+                    self.check_array_is_alone(self.source.line)?;
+                }
                 continue;
             }
             let line = self.source.line;
@@ -80,7 +89,10 @@ impl<'a> JsonValues<'a> {
             if self.splits_arrays && line == 1 && !self.has_had_values && first.starts_with(b"{") {
                 notes.push("the input begins with an object, not an array, so the object is one record".to_owned());
             }
-            if let Ok(json) = serde_json::from_slice::<&RawValue>(&first) {
+            let may_be_list = is_first && self.is_format_assumed && !self.splits_arrays;
+            let may_be_list = may_be_list && first.trim_ascii_start().starts_with(b"[");
+            if !may_be_list && let Ok(json) = serde_json::from_slice::<&RawValue>(&first) {
+                self.check_array_is_alone(line)?;
                 self.has_had_values = true;
                 return Ok(Some((line, json.to_owned())));
             }
@@ -92,11 +104,35 @@ impl<'a> JsonValues<'a> {
                 self.has_had_values = true;
                 self.source.unread(&lines);
                 self.enter_array()?;
-            } else {
-                self.has_had_values |= !lines.trim_ascii().is_empty();
+            } else if may_be_list && self.is_whole_list(&lines, line)? {
+                self.source.unread(&lines);
+                self.source.line = line;
+                self.enter_array()?;
+            } else if !lines.trim_ascii().is_empty() {
+                self.check_array_is_alone(line)?;
+                self.has_had_values = true;
                 (self.lines, self.at, self.line) = (lines, 0, line);
             }
         }
+    }
+
+    /// Decides about the array with which `lines` and the input begin. An array of objects is a list of values if it is
+    /// the whole input. Any other array is a row if other values follow.
+    fn is_whole_list(&mut self, lines: &[u8], line: u64) -> Result<bool, InputError> {
+        let array = next_value(lines, 0).expect("the lines were checked").expect("they begin with an array");
+        let is_whole = skip_gap(lines, array.end) == lines.len() && self.skip_space()?.is_none();
+        let array = str::from_utf8(&lines[array]).expect("JSON is UTF-8");
+        let has_only_objects = levada_model::json::elements(array).all(|element| element.starts_with('{'));
+        if is_whole == has_only_objects { Ok(is_whole) } else { Err(ambiguous_array().at(line)) }
+    }
+
+    /// Call it for each value that is not the first. Where arrays are split only by default, an array among other values
+    /// may be a line of NDJSON.
+    fn check_array_is_alone(&self, line: u64) -> Result<(), InputError> {
+        if self.splits_arrays && self.is_format_assumed && self.has_had_array {
+            return Err(ambiguous_array().at(line));
+        }
+        Ok(())
     }
 
     /// The next value of the lines that were read before.
@@ -154,6 +190,7 @@ impl<'a> JsonValues<'a> {
             self.skip_space()? == Some(b'[') && (self.stops_at_array_faults || !is_line_of_log(&self.peek_line()?));
         if is_array {
             self.has_had_values = true;
+            self.has_had_array = true;
             self.source.consume(1);
             self.array_line = Some(self.source.line);
         }
@@ -241,6 +278,10 @@ pub(crate) fn parse_line(line: &[u8]) -> Result<Box<RawValue>, InputError> {
     }
 }
 
+pub(crate) fn begins_list_of_objects(text: &[u8]) -> bool {
+    text.trim_ascii_start().strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii_start().starts_with(b"{"))
+}
+
 /// Checks that the text is one value, or objects and arrays in a row. Other values in a row, like `1 2`, are more
 /// likely a table.
 fn check_values(text: &[u8]) -> Result<(), Fault> {
@@ -303,8 +344,7 @@ fn is_line_of_log(start: &[u8]) -> bool {
 /// Whether valid lines begin with an array of objects that has several lines: the form in which programs export
 /// records.
 fn is_list_of_objects(lines: &[u8]) -> bool {
-    let text = lines.trim_ascii();
-    text.contains(&b'\n') && text.strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii_start().starts_with(b"{"))
+    lines.trim_ascii().contains(&b'\n') && begins_list_of_objects(lines)
 }
 
 /// A valid value. One with several lines loses its white space, so that it can be printed as a line.
@@ -315,6 +355,13 @@ fn in_one_line(json: &[u8]) -> Box<RawValue> {
         bytes.retain(|&byte| nesting.read(byte) || !byte.is_ascii_whitespace());
     }
     RawValue::from_string(String::from_utf8(bytes).expect("JSON is UTF-8")).expect("the value was checked")
+}
+
+fn ambiguous_array() -> InputError {
+    InputError::value("the input is ambiguous: an array can be one record, or a list of records")
+        .with(Remedy { option: "format", value: "json", effect: "stores each array as one record" })
+        .with(Remedy { option: "format", value: "array", effect: "stores each element as a record" })
+        .fatal()
 }
 
 fn advise_array(error: InputError) -> InputError {

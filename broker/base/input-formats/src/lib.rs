@@ -6,6 +6,7 @@
 //!
 //! Not here: async code, the command line's flags, and the limits of topics.
 
+mod dates;
 mod document;
 mod encoding;
 mod envelope;

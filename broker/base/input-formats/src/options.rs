@@ -2,17 +2,20 @@
 
 use std::str::FromStr;
 
-use levada_model::TimeUnit;
 use levada_model::csv::CsvSchema;
 use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
+use levada_model::{DateOrder, TimeUnit};
 
 use crate::{Encoding, KeptMembers};
 
 #[derive(Clone, Debug)]
 pub struct Options {
     pub format: Format,
-    /// The encoding of input without a byte order mark. Without one it is UTF-8, or UTF-16 if it looks so.
+    /// Whether [`Format::Json`] or [`Format::Array`] is only the default. Input whose arrays could be values as well as
+    /// lists of values is then an error.
+    pub is_format_assumed: bool,
+    /// The encoding of input without a byte order mark. By default it is UTF-8.
     pub encoding: Option<Encoding>,
     /// The options for [`Format::Csv`].
     pub csv: CsvOptions,
@@ -27,6 +30,8 @@ pub struct Options {
     pub time_pointer: Option<JsonPointer>,
     /// The unit of such a number. Without one, it is the unit in which the number is a time from 1990 to 2099.
     pub time_unit: Option<TimeUnit>,
+    /// The order of day and month in the dates of a table, and at `time_pointer`. Without one, the first values decide.
+    pub date_order: Option<DateOrder>,
     /// Splits each line into a key and a value. For JSON and text; a JSON value then has one line.
     pub key_separator: Option<Vec<u8>>,
     /// What ends a line instead of a line break; not empty. For JSON and text.
@@ -107,6 +112,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             format: Format::default(),
+            is_format_assumed: false,
             encoding: None,
             csv: CsvOptions::default(),
             values_pointer: None,
@@ -114,6 +120,7 @@ impl Default for Options {
             key_pointer: None,
             time_pointer: None,
             time_unit: None,
+            date_order: None,
             key_separator: None,
             terminator: None,
             stops_at_array_faults: false,

@@ -7,6 +7,7 @@ use levada_model::json::{self, JsonPointer, differs_only_by_case};
 use levada_model::{Counting, Number, TimeReading, TimeUnit, Timestamp};
 
 use crate::InputError;
+use crate::dates::Dates;
 use crate::error::{Remedy, quoted};
 
 /// The text of a string, or the unchanged text of other JSON. None for null.
@@ -15,9 +16,15 @@ pub(crate) fn text_at<'a>(pointer: &JsonPointer, value: &'a str) -> Result<Optio
 }
 
 /// Reads the time at a pointer. Without a `unit`, the magnitude of a number determines its unit.
-pub(crate) fn time_at(pointer: &JsonPointer, value: &str, unit: Option<TimeUnit>) -> Result<Timestamp, InputError> {
+pub(crate) fn time_at(
+    pointer: &JsonPointer,
+    value: &str,
+    unit: Option<TimeUnit>,
+    dates: &mut Dates,
+) -> Result<Timestamp, InputError> {
     let text = text_at(pointer, value)?;
     let text = text.ok_or_else(|| InputError::value(format!("{pointer} is null: expected a time")))?;
+    let text = dates.read(&text)?.map_or(text, Cow::Owned);
     let unit = match unit.or_else(|| TimeUnit::guess(text.trim())) {
         Some(unit) => unit,
         None if Number::parse(text.trim()).is_some() => {

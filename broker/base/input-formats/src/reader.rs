@@ -3,20 +3,23 @@
 use std::borrow::Cow;
 use std::io::Read;
 
+use levada_model::json::JsonPointer;
+use levada_model::limits::CSV_SAMPLE_BYTES;
 use levada_model::{Header, Timestamp};
 use serde_json::value::RawValue;
 
+use crate::dates::{Dates, has_numeric_day_and_month};
 use crate::envelope::Envelopes;
 use crate::json::{self, JsonValues};
 use crate::pointer::{key_note, text_at, time_at};
 use crate::source::Source;
 use crate::table::Table;
-use crate::{ErrorKind, Format, InputError, Options, encoding, form, packing};
+use crate::{Encoding, ErrorKind, Format, InputError, Options, encoding, form, packing};
 
 /// An iterator over the values of input. It blocks, and returns a line as soon as the line is complete. After an error
 /// of another kind than [`ErrorKind::Value`] it ends.
 ///
-/// The form of a table is decided by its first rows. Live input can report a pause with `io::ErrorKind::Interrupted`:
+/// The first values decide the form of a table, and the order of day and month. Live input can report a pause with `io::ErrorKind::Interrupted`:
 /// then the rows before the pause decide.
 ///
 /// ```
@@ -32,6 +35,8 @@ pub struct Reader<'a> {
     values: Option<Values<'a>>,
     options: Options,
     envelopes: Option<Envelopes>,
+    /// The dates at the time pointer.
+    times: Dates,
     notes: Vec<String>,
     key_note: Option<String>,
 }
@@ -89,11 +94,15 @@ impl<'a> Reader<'a> {
             let value = if bytes.trim_ascii().is_empty() { None } else { Some(object) };
             return Ok(Self::of(Values::Whole(value), options, Vec::new()));
         }
-        let source = encoding::decode(source, options.encoding)?;
+        let mut source = encoding::decode(source, &options)?;
+        let mut times = dates_at_time_pointer(&options);
+        if options.format != Format::Csv {
+            decide_times(&mut source, &options, &mut times)?;
+        }
         let mut notes = Vec::new();
         let values = match options.format {
             Format::Csv => {
-                let table = Table::new(source, &options, &mut notes)?;
+                let table = Table::new(source, &options, &mut times, &mut notes)?;
                 [&mut options.key_pointer, &mut options.time_pointer]
                     .into_iter()
                     .flatten()
@@ -104,7 +113,7 @@ impl<'a> Reader<'a> {
             Format::Json | Format::Array => Values::Json(JsonValues::new(source, &options)),
             Format::Text | Format::Form | Format::Whole => Values::Lines(source),
         };
-        Ok(Self::of(values, options, notes))
+        Ok(Self { times, ..Self::of(values, options, notes) })
     }
 
     /// What the reader has decided so far and a user should know, such as that it skips a title. Each note is returned
@@ -126,12 +135,13 @@ impl<'a> Reader<'a> {
     fn of(values: Values<'a>, options: Options, notes: Vec<String>) -> Self {
         let envelopes =
             options.values_pointer.as_ref().map(|pointer| Envelopes::new(pointer, options.kept_members.clone()));
-        Self { values: Some(values), options, envelopes, notes, key_note: None }
+        let times = dates_at_time_pointer(&options);
+        Self { values: Some(values), options, envelopes, times, notes, key_note: None }
     }
 
     fn read_entry(&mut self) -> Result<Option<Entry>, InputError> {
         let Some(mut entry) = self.read_inner()? else { return Ok(None) };
-        if let Err(error) = entry.follow_pointers(&self.options) {
+        if let Err(error) = entry.follow_pointers(&self.options, &mut self.times) {
             let mut error = error.at(entry.line);
             error.text = entry.value.into_bytes().unwrap_or_default();
             error.key = entry.key;
@@ -198,7 +208,7 @@ impl Entry {
         key_note(options.key_pointer.as_ref()?, json, str::from_utf8(self.key.as_deref()?).ok()?)
     }
 
-    fn follow_pointers(&mut self, options: &Options) -> Result<(), InputError> {
+    fn follow_pointers(&mut self, options: &Options, times: &mut Dates) -> Result<(), InputError> {
         let Some(pointer) = options.key_pointer.as_ref().or(options.time_pointer.as_ref()) else { return Ok(()) };
         let json = match &self.value {
             Value::Json(json) => json.get(),
@@ -210,7 +220,7 @@ impl Entry {
             self.key = text_at(pointer, json)?.map(Cow::into_owned).map(String::into_bytes);
         }
         if let Some(pointer) = &options.time_pointer {
-            self.timestamp = Some(time_at(pointer, json, options.time_unit)?);
+            self.timestamp = Some(time_at(pointer, json, options.time_unit, times)?);
         }
         Ok(())
     }
@@ -231,6 +241,44 @@ impl Value {
             Self::Tombstone => None,
         }
     }
+}
+
+fn dates_at_time_pointer(options: &Options) -> Dates {
+    Dates::new(options.time_pointer.as_ref().map(JsonPointer::to_string).unwrap_or_default(), options.date_order)
+}
+
+/// Reads ahead to decide the order of day and month at the time pointer, but only if the first time depends on it.
+fn decide_times(source: &mut Source<'_>, options: &Options, times: &mut Dates) -> Result<(), InputError> {
+    let Some(pointer) = &options.time_pointer else { return Ok(()) };
+    let first = texts_in_sample(&source.head()?, pointer, options).next();
+    if first.is_some_and(|(_, text)| has_numeric_day_and_month(&text)) {
+        let sample = source.peek(|bytes| bytes.len() >= CSV_SAMPLE_BYTES)?;
+        times.decide(&texts_in_sample(&sample, pointer, options).collect::<Vec<_>>())?;
+    }
+    Ok(())
+}
+
+/// The texts at a pointer, each with its line. It skips errors, because the sample can end inside of a value, and the
+/// reader of the whole input reports the others.
+fn texts_in_sample<'a>(
+    sample: &'a [u8],
+    pointer: &'a JsonPointer,
+    options: &Options,
+) -> impl Iterator<Item = (u64, String)> + use<'a> {
+    // Only this format returns the elements of an array that the sample cuts off.
+    let is_list = options.format == Format::Json && json::begins_list_of_objects(sample);
+    let options = Options {
+        format: if is_list { Format::Array } else { options.format },
+        is_format_assumed: false,
+        encoding: Some(Encoding::UTF_8),
+        key_pointer: None,
+        time_pointer: None,
+        ..options.clone()
+    };
+    Reader::new(sample, options).into_iter().flatten().flatten().filter_map(|entry| {
+        let value = entry.value.into_bytes()?;
+        Some((entry.line, pointer.find(&value).and_then(levada_model::json::text)?.into_owned()))
+    })
 }
 
 fn read_whole(input: impl Read, options: &Options) -> Result<Vec<u8>, InputError> {

@@ -1,5 +1,5 @@
-//! Reads CSV as one JSON object for each row. The first rows decide the delimiter, the header and the decimal mark.
-//! What is ambiguous in them is an error before the first row is returned.
+//! Reads CSV as one JSON object for each row. The first rows decide the delimiter, the header, the decimal mark and
+//! the order of day and month. What is ambiguous in them is an error before the first row is returned.
 
 mod cells;
 mod columns;
@@ -19,6 +19,8 @@ use self::columns::Column;
 use self::layout::Layout;
 use self::notes::Notes;
 use self::rows::{Row, Rows};
+use crate::dates::{Dates, are_dates};
+use crate::error::{Remedy, quoted};
 use crate::source::Source;
 use crate::{InputError, Options};
 
@@ -27,11 +29,19 @@ pub(crate) struct Table<'a> {
     layout: Layout,
     columns: Vec<Column>,
     numbers: Numbers,
+    /// An entry for each column, which is `None` if the column has no dates.
+    dates: Vec<Option<Dates>>,
     notes: Notes,
 }
 
 impl<'a> Table<'a> {
-    pub(crate) fn new(mut source: Source<'a>, options: &Options, notes: &mut Vec<String>) -> Result<Self, InputError> {
+    /// `times` gets the order of the column at the time pointer, if that column stays text.
+    pub(crate) fn new(
+        mut source: Source<'a>,
+        options: &Options,
+        times: &mut Dates,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, InputError> {
         let mut sample = source.peek(|bytes| bytes.len() >= CSV_SAMPLE_BYTES)?;
         if sample.len() >= CSV_SAMPLE_BYTES {
             let end = sample[..CSV_SAMPLE_BYTES].iter().rposition(|byte| b"\r\n".contains(byte));
@@ -47,8 +57,9 @@ impl<'a> Table<'a> {
         let numbers = Numbers::detect(options.csv.decimal, layout.delimiter, typed);
         let mut of_cells = Notes::of_sample(&data, &columns, &numbers, layout.delimiter)?;
         notes.append(&mut of_cells.new);
+        let dates = decide_dates(&data, &columns, options, times)?;
         let rows = Rows::new(source, layout.delimiter, options.csv.quoting, options.value_bytes_max);
-        Ok(Self { rows, layout, columns, numbers, notes: of_cells })
+        Ok(Self { rows, layout, columns, numbers, dates, notes: of_cells })
     }
 
     /// The next row, with the line in which it begins.
@@ -103,7 +114,13 @@ impl<'a> Table<'a> {
                 (false, ..) => {
                     let json = self.numbers.read(text, column)?;
                     self.notes.check_kind(index, column, (row.line, text), json.as_deref());
-                    json.unwrap_or_else(|| json_string(text))
+                    match (json, &mut self.dates[index]) {
+                        (Some(json), _) => json,
+                        (None, Some(dates)) => {
+                            json_string(dates.read(text).map_err(advise_text)?.as_deref().unwrap_or(text))
+                        }
+                        (None, None) => json_string(text),
+                    }
                 }
             };
             let comma = if json.len() > 1 { "," } else { "" };
@@ -112,6 +129,35 @@ impl<'a> Table<'a> {
         json.push('}');
         Ok(RawValue::from_string(json).expect("the cells are valid JSON"))
     }
+}
+
+fn decide_dates(
+    sample: &[&Row],
+    columns: &[Column],
+    options: &Options,
+    times: &mut Dates,
+) -> Result<Vec<Option<Dates>>, InputError> {
+    let mut all = Vec::new();
+    for (index, column) in columns.iter().enumerate() {
+        let cells = sample.iter().filter_map(|row| Some((row.line, row.cells.get(index)?)));
+        let present = cells.filter(|(_, cell)| !is_null(cell)).map(|(line, cell)| (line, cell.text.trim()));
+        let texts = present.filter(|(_, text)| !text.is_empty());
+        let mut dates = None;
+        if matches!(column.kind, CellKind::Text | CellKind::TextOr { .. }) {
+            if options.time_pointer.as_ref().is_some_and(|pointer| column.is_at(pointer)) {
+                times.decide(&texts.collect::<Vec<_>>())?;
+            }
+        } else if are_dates(texts.clone().map(|(_, text)| text)) {
+            let dates = dates.insert(Dates::new(format!("the column {}", quoted(&column.name)), options.date_order));
+            dates.decide(&texts.collect::<Vec<_>>()).map_err(advise_text)?;
+        }
+        all.push(dates);
+    }
+    Ok(all)
+}
+
+fn advise_text(error: InputError) -> InputError {
+    error.with(Remedy::TEXT_COLUMNS)
 }
 
 fn is_null(cell: &Cell<'_>) -> bool {

@@ -56,7 +56,8 @@ pub use values::scalar::{IntegerError, Number, parse_base64, parse_boolean, pars
 pub use values::suggestion::closest;
 pub use values::text::{BYTE_ORDER_MARK, Unmarked, is_blank};
 pub use values::time::{
-    Counting, ExactTime, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit, parse_date, parse_date_ns, span_text,
+    Counting, DateOrder, ExactTime, SpelledDate, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit, parse_date,
+    parse_date_ns, span_text,
 };
 pub use values::{csv, decimal, json};
 pub use work::backoff::Backoff;

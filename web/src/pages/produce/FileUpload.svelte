@@ -19,6 +19,7 @@
     ['key_pointer', 'Key field', 'None, or /id', JSON_FORMATS],
     ['time_pointer', 'Time field', 'Now, or /time', JSON_FORMATS],
     ['time_unit', 'Time unit', 's, ms, us or ns', JSON_FORMATS],
+    ['date_order', 'Date order', 'day-first or month-first', JSON_FORMATS],
     ['encoding', 'Encoding', 'Such as windows-1252', [...JSON_FORMATS, 'text', 'records']],
     ['delimiter', 'Delimiter', 'comma, semicolon or tab', ['csv']],
     ['decimal', 'Decimal mark', 'point or comma', ['csv']],

@@ -93,9 +93,8 @@ impl Numbers {
             None | Some(DecimalMark::Comma) => {
                 let cause = format!("{} in the column {} is ambiguous", quoted(cell), quoted(column));
                 let decimal = Remedy { option: "decimal", value: "point|comma", effect: "states the decimal mark" };
-                let text = Remedy { option: "text_columns", value: "NAME", effect: "keeps a column as text" };
                 let error = InputError::value(cause).with(decimal);
-                Err(if kind == CellKind::Guessed { error.with(text) } else { error })
+                Err(if kind == CellKind::Guessed { error.with(Remedy::TEXT_COLUMNS) } else { error })
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use levada_model::csv::{Absence, CellKind, CsvSchema};
+use levada_model::json::JsonPointer;
 
 use super::json_string;
 use crate::error::quoted;
@@ -22,6 +23,12 @@ pub(super) struct Column {
     pub(super) absence: Absence,
     /// Whether the user has said that it is text, so that `NULL` is text too.
     pub(super) is_verbatim: bool,
+}
+
+impl Column {
+    pub(super) fn is_at(&self, pointer: &JsonPointer) -> bool {
+        pointer.names().eq([self.header.as_str()]) || pointer.names().eq([self.name.as_str()])
+    }
 }
 
 pub(super) fn of_header(names: &[String], options: &CsvOptions) -> Result<Vec<Column>, InputError> {

@@ -18,11 +18,9 @@ fn gzip(bytes: impl AsRef<[u8]>) -> Vec<u8> {
 fn forms(text: &str) -> Vec<Vec<u8>> {
     let marked = format!("\u{feff}{text}");
     let mut forms = vec![marked.clone().into_bytes(), gzip(&marked), zstd::encode_all(text.as_bytes(), 1).unwrap()];
-    for text in [text, &marked] {
-        forms.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
-        forms.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-    }
-    forms.push(gzip(&forms[5]));
+    forms.push(marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
+    forms.push(marked.encode_utf16().flat_map(u16::to_be_bytes).collect());
+    forms.push(gzip(&forms[3]));
     forms.push([gzip(&text[..3]), gzip(&text[3..])].concat());
     forms
 }
@@ -49,6 +47,21 @@ fn another_encoding_is_named_and_then_read() {
     assert_results(read_with("\u{feff}\"Zoë\"\n", &stated), &["\"Zoë\""]);
     let error = decode_document(b"{\n\"Zo\xeb\"").unwrap_err();
     assert_eq!(error.to_string(), "line 2: not UTF-8; save the file as UTF-8");
+}
+
+#[test]
+fn utf16_without_a_mark_is_rejected_until_its_encoding_is_stated() {
+    for (name, to_bytes) in [("utf-16le", u16::to_le_bytes as fn(u16) -> [u8; 2]), ("utf-16be", u16::to_be_bytes)] {
+        let bytes: Vec<u8> = "id,n\n1,2\n".encode_utf16().flat_map(to_bytes).collect();
+        for format in [Format::Json, Format::Array, Format::Text, Format::Csv] {
+            assert_results(read(&bytes, format), &["!!1: UTF-16 without a byte order mark; --encoding utf-16le"]);
+        }
+        assert!(decode_document(&bytes).unwrap_err().to_string().contains("UTF-16"));
+        let stated = Options { encoding: name.parse().ok(), ..options(Format::Csv) };
+        assert_results(read_with(&bytes, &stated), &[r#"{"id":1,"n":2}"#]);
+    }
+    let stated = Options { encoding: "utf-8".parse().ok(), ..options(Format::Text) };
+    assert_results(read_with("a\0b\n", &stated), &["a\0b"]);
 }
 
 #[test]

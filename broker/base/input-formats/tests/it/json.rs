@@ -41,6 +41,30 @@ fn an_array_in_one_line_is_split_only_on_request() {
 }
 
 #[test]
+fn without_a_stated_format_an_array_that_could_be_a_value_or_a_list_is_rejected() {
+    const AMBIGUOUS: &str = "--format json stores each array as one record; --format array";
+    let [first, second] = [1, 2].map(|line| format!("!!{line}: {AMBIGUOUS}"));
+    let assumed = Options { is_format_assumed: true, ..Options::default() };
+    for (input, expected) in [
+        ("[{\"a\":1},{\"a\":2}]\n\n", &["{\"a\":1}", "{\"a\":2}"][..]),
+        ("[]", &[]),
+        ("[1,\"a\"]\n[2,\"b\"]\n", &["[1,\"a\"]", "[2,\"b\"]"]),
+        ("{}\n[{}]\n", &["{}", "[{}]"]),
+        ("[1,2]\n", &[&first]),
+        ("\n[\n[1],\n[2]\n]", &[&second]),
+        ("[{}]\n[{}]\n", &[&first]),
+        ("[{}][{}]", &[&first]),
+    ] {
+        assert_results(read_with(input, &assumed), expected);
+    }
+    let list = Options { format: Format::Array, ..assumed };
+    assert_results(read_with("[1,[2]]\n\n", &list), &["1", "[2]"]);
+    for input in ["[1]\n[2]", "[1]\n2", "1\n[2]", "[1]\n{\n}"] {
+        assert_results(read_with(input, &list), &["1", &second]);
+    }
+}
+
+#[test]
 fn an_array_can_be_longer_than_a_value() {
     let limited = Options { value_bytes_max: 10, ..options(Format::Array) };
     assert_eq!(read_with(format!("[{}1]", "1,".repeat(999)), &limited).len(), 1_000);

@@ -18,8 +18,8 @@ fn key_at(pointer: &str, line: &str) -> Result<Option<String>, String> {
 fn text_lines_keep_their_bytes_but_the_line_end() {
     assert_results(read(" one\r\n\r\na\rb\nlast", Format::Text), &[" one", "", "a\rb", "last"]);
     assert_results(read_with("one\r\n", &Options { keeps_cr: true, ..options(Format::Text) }), &["one\r"]);
-    let entry = Reader::new(b"\xff\xfe\n".as_slice(), options(Format::Text)).unwrap().next().unwrap().unwrap();
-    assert_eq!(entry.value.into_bytes().unwrap(), b"\xff\xfe");
+    let entry = Reader::new(b"\xff\xfd\n".as_slice(), options(Format::Text)).unwrap().next().unwrap().unwrap();
+    assert_eq!(entry.value.into_bytes().unwrap(), b"\xff\xfd");
     let terminated = Options { terminator: Some(b";;".to_vec()), ..options(Format::Text) };
     assert_results(read_with("a;b\r\n;;c;;", &terminated), &["a;b\r\n", "c"]);
 }

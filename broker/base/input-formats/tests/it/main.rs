@@ -1,6 +1,7 @@
 //! Reads input as people and programs write it.
 
 mod bytes;
+mod dates;
 mod fields;
 mod json;
 mod lines;

@@ -33,7 +33,6 @@ const DATES: &[&str] = &[
     "%Y-%m-%d",
     "%Y/%m/%d",
     "%Y.%m.%d",
-    "%d.%m.%Y",
     "%d %B %Y",
     "%d %b %Y",
     "%d-%b-%Y",
@@ -62,6 +61,23 @@ pub enum TimeUnit {
     /// `ns`
     #[serde(rename = "ns")]
     Nanoseconds,
+}
+
+/// Which number of a date like `01/02/2026` is the day.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DateOrder {
+    /// `31/01/2026`
+    DayFirst,
+    /// `01/31/2026`
+    MonthFirst,
+}
+
+/// A date as people write it, with its time of day and its zone if the text has them. `Display` gives ISO 8601.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpelledDate {
+    date: Date,
+    time: Option<Time>,
+    offset: Option<Offset>,
 }
 
 /// A text that is no time.
@@ -148,6 +164,62 @@ impl FromStr for TimeUnit {
     }
 }
 
+impl FromStr for DateOrder {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "day-first" => Ok(Self::DayFirst),
+            "month-first" => Ok(Self::MonthFirst),
+            _ => Err("expected day-first or month-first".to_owned()),
+        }
+    }
+}
+
+impl SpelledDate {
+    /// Reads an optional weekday, a date, an optional time and an optional zone. Without an `order`, a date with dots
+    /// has its day first, and one with slashes or hyphens must fit only one order.
+    ///
+    /// # Errors
+    /// If the text is no such date, or could mean several. A year of two digits is always [`TimeCause::DayOrMonth`].
+    pub fn parse(text: &str, order: Option<DateOrder>) -> Result<Self, TimeCause> {
+        let mut text = text.trim();
+        take(&["%A", "%a"], &mut text, |_| true);
+        // A year with fewer than four digits is more likely a day, or lacks its century.
+        let is_year_first = text.get(..4).is_some_and(|year| year.bytes().all(|byte| byte.is_ascii_digit()));
+        let day = take(DATES, &mut text, |day| is_year_first || day.year() >= Some(1_000));
+        let (date, day) = match day {
+            Some(day) => (day.to_date().map_err(|_| TimeCause::Spelling)?, day),
+            None => (take_day_and_month(&mut text, order)?, BrokenDownTime::default()),
+        };
+        text = text.strip_prefix(['T', ':']).unwrap_or(text);
+        let time = take(TIMES, &mut text, |_| true).unwrap_or(day);
+        let time = time.hour().map(|_| time.to_time()).transpose().map_err(|_| TimeCause::Spelling)?;
+        Ok(Self { date, time, offset: read_zone(text)? })
+    }
+
+    fn to_nanoseconds(self) -> i128 {
+        nanoseconds(self.date.to_datetime(self.time.unwrap_or_default()), self.offset.unwrap_or(Offset::UTC))
+    }
+}
+
+impl fmt::Display for SpelledDate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.time.is_none() && self.offset.is_none() {
+            return write!(f, "{}", self.date);
+        }
+        write!(f, "{}", self.date.to_datetime(self.time.unwrap_or_default()))?;
+        match self.offset.map(|offset| offset.seconds() / 60) {
+            None => Ok(()),
+            Some(0) => f.write_str("Z"),
+            Some(minutes) => {
+                let sign = if minutes < 0 { '-' } else { '+' };
+                write!(f, "{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60)
+            }
+        }
+    }
+}
+
 impl Timestamp {
     /// The time at which clocks with this offset show a date and time, rounded down to a millisecond.
     pub fn from_civil(time: DateTime, offset: Offset) -> Self {
@@ -211,7 +283,7 @@ pub fn parse_date_ns(text: &str) -> Result<i128, TimeError> {
     let text = text.trim();
     let ns = match Pieces::parse(text) {
         Ok(pieces) => read_iso(&pieces),
-        Err(_) => read_dotnet(text).map_or_else(|| read_spelled(text), Ok),
+        Err(_) => read_dotnet(text).map_or_else(|| SpelledDate::parse(text, None).map(SpelledDate::to_nanoseconds), Ok),
     };
     let ns =
         ns.and_then(|ns| if ns < i128::from(CALENDAR_MS.end) * NS_PER_MS { Ok(ns) } else { Err(TimeCause::Range) });
@@ -231,27 +303,19 @@ fn read_dotnet(text: &str) -> Option<i128> {
     inner[..end].parse::<i64>().ok().map(|ms| i128::from(ms) * NS_PER_MS)
 }
 
-/// An optional weekday, a date, an optional time, an optional zone.
-fn read_spelled(mut text: &str) -> Result<i128, TimeCause> {
-    take(&["%A", "%a"], &mut text, |_| true);
-    // A year with fewer than four digits is more likely a day, or lacks its century.
-    let is_year_first = text.get(..4).is_some_and(|year| year.bytes().all(|byte| byte.is_ascii_digit()));
-    let day = take(DATES, &mut text, |day| is_year_first || day.year() >= Some(1_000));
-    let (date, day) = match day {
-        Some(day) => (day.to_date().map_err(|_| TimeCause::Spelling)?, day),
-        None => (take_day_and_month(&mut text)?, BrokenDownTime::default()),
-    };
-    text = text.strip_prefix(['T', ':']).unwrap_or(text);
-    let time = take(TIMES, &mut text, |_| true).unwrap_or(day).to_time().map_err(|_| TimeCause::Spelling)?;
-    Ok(nanoseconds(date.to_datetime(time), read_zone(text)?))
-}
-
 /// Takes a date like `1/31/2026` or `31-01-2026`, if only one order of day and month fits, or both give the same date.
-fn take_day_and_month(text: &mut &str) -> Result<Date, TimeCause> {
+fn take_day_and_month(text: &mut &str, order: Option<DateOrder>) -> Result<Date, TimeCause> {
+    const MONTH_FIRST: &[&str] = &["%m/%d/%Y", "%m-%d-%Y", "%m.%d.%Y"];
+    const DAY_FIRST: &[&str] = &["%d/%m/%Y", "%d-%m-%Y", "%d.%m.%Y"];
+    let formats: [&[&str]; 2] = match order {
+        Some(DateOrder::MonthFirst) => [MONTH_FIRST, &[]],
+        Some(DateOrder::DayFirst) => [&[], DAY_FIRST],
+        None => [&MONTH_FIRST[..2], DAY_FIRST],
+    };
     let whole = *text;
-    let [month_first, day_first] = [["%m/%d/%Y", "%m-%d-%Y"], ["%d/%m/%Y", "%d-%m-%Y"]].map(|formats| {
+    let [month_first, day_first] = formats.map(|formats| {
         let mut rest = whole;
-        let date = take(&formats, &mut rest, |day| day.year() >= Some(1_000))?.to_date().ok()?;
+        let date = take(formats, &mut rest, |day| day.year() >= Some(1_000))?.to_date().ok()?;
         *text = rest;
         Some(date)
     });
@@ -267,13 +331,16 @@ fn take_day_and_month(text: &mut &str) -> Result<Date, TimeCause> {
 }
 
 /// Nothing, `UTC`, or an offset. A name may follow an offset, as in Go and JavaScript.
-fn read_zone(text: &str) -> Result<Offset, TimeCause> {
-    let mut text = ["UTC", "GMT", "Z"].iter().find_map(|utc| text.strip_prefix(utc)).unwrap_or(text);
+fn read_zone(whole: &str) -> Result<Option<Offset>, TimeCause> {
+    if whole.is_empty() {
+        return Ok(None);
+    }
+    let mut text = ["UTC", "GMT", "Z"].iter().find_map(|utc| whole.strip_prefix(utc)).unwrap_or(whole);
     let offset = take(&["%:z", "%z"], &mut text, |_| true).and_then(|zone| zone.offset());
     let is_name = text.starts_with(|first: char| first == '(' || first.is_ascii_uppercase());
     match offset {
-        _ if text.is_empty() => Ok(offset.unwrap_or(Offset::UTC)),
-        Some(offset) if is_name => Ok(offset),
+        _ if text.is_empty() => Ok(Some(offset.unwrap_or(Offset::UTC))),
+        Some(offset) if is_name => Ok(Some(offset)),
         None if is_name => Err(TimeCause::Zone),
         _ => Err(TimeCause::Spelling),
     }

@@ -20,7 +20,7 @@ use levada_input_formats::{
 };
 use levada_model::csv::CsvSchema;
 use levada_model::json::JsonPointer;
-use levada_model::{TimeUnit, Timestamp};
+use levada_model::{DateOrder, TimeUnit, Timestamp};
 
 use super::{STDIN, cannot_read, name_of, open, separator};
 use crate::failure::Usage;
@@ -29,7 +29,7 @@ pub(crate) use with_topics::LineRecord;
 const HEADING: &str = "Input";
 const CSV_HEADING: &str = "CSV (overrides for what is detected)";
 
-/// The pause in the input after which the rows that have arrived decide the form of a table.
+/// The pause in the input after which the values that have arrived are the sample that decides its form.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A record with the number of its line.
@@ -41,10 +41,10 @@ pub(crate) struct RecordArgs {
     /// Read this file instead of standard input. The file can be compressed with gzip or zstd.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     file: Option<PathBuf>,
-    /// The format of the input. [default: json]
+    /// The format of the input. [default: json, or array if the input is one array of objects]
     #[arg(long, value_enum, help_heading = HEADING)]
     format: Option<InputFormat>,
-    /// The character encoding, if it is not UTF-8 or UTF-16, such as `windows-1252`.
+    /// The character encoding, if it is not UTF-8 and the input has no byte order mark, such as `windows-1252`.
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     encoding: Option<Encoding>,
     /// Store each element of the array at this JSON pointer, instead of the enclosing value. In the pointer, `*` stands
@@ -67,6 +67,10 @@ pub(crate) struct RecordArgs {
     /// The unit of a Unix time: s, ms, us or ns. [default: the unit that gives a time from 1990 to 2099]
     #[arg(long, value_name = "UNIT", requires = "time_pointer", help_heading = HEADING)]
     time_unit: Option<TimeUnit>,
+    /// The order of day and month in a date like 01/02/2026, in CSV or at --time-pointer: `day-first` or `month-first`.
+    /// [default: the order that the first dates show]
+    #[arg(long, value_name = "ORDER", help_heading = HEADING)]
+    date_order: Option<DateOrder>,
     /// Store an empty value as a tombstone, which deletes its key in a compacted topic.
     #[arg(long, help_heading = HEADING)]
     tombstones: bool,
@@ -147,7 +151,8 @@ impl RecordArgs {
     pub(crate) fn open(&self) -> anyhow::Result<Box<dyn Read + Send>> {
         self.check()?;
         let input = open(self.path())?;
-        let can_pause = self.format() == InputFormat::Csv && (self.is_stdin() || !self.path().is_file());
+        let takes_sample = self.is_table() || self.time_pointer.is_some();
+        let can_pause = takes_sample && (self.is_stdin() || !self.path().is_file());
         Ok(if can_pause { Box::new(LiveInput::start(input)) } else { input })
     }
 
@@ -157,14 +162,14 @@ impl RecordArgs {
     /// If the rest of the input cannot be read.
     pub(crate) fn read(&self, input: impl Read + Send, mut take: impl FnMut(Item) -> bool) -> anyhow::Result<()> {
         let mut reader = Reader::new(input, self.options()).map_err(|error| self.failure(&error))?;
-        let mut count = 0_u64;
-        let mut hint = None;
+        let mut is_first = true;
+        let mut has_records = false;
         let mut doubt = None;
         while let Some(entry) = reader.next() {
             let item = match entry {
                 Ok(entry) => {
-                    hint = if count == 0 { self.hint(&entry.value) } else { hint.filter(|hint| *hint == RECORDS_HINT) };
-                    count += 1;
+                    has_records |= is_first && self.is_whole_record(&entry.value);
+                    is_first = false;
                     Item::Line(entry.line, self.record(entry))
                 }
                 Err(error) if error.kind == ErrorKind::Value => {
@@ -191,8 +196,8 @@ impl RecordArgs {
         if let Some(doubt) = doubt {
             take(Item::Note(doubt));
         }
-        if let Some(hint) = hint {
-            take(Item::Note(format!("hint: {hint}")));
+        if has_records {
+            take(Item::Note(format!("hint: {RECORDS_HINT}")));
         }
         Ok(())
     }
@@ -241,6 +246,9 @@ impl RecordArgs {
             let formats: Vec<_> = formats.iter().map(|format| format!("{format:?}").to_lowercase()).collect();
             return Err(Usage(format!("--{flag} needs --format {}", formats.join(" or "))));
         }
+        if self.date_order.is_some() && self.time_pointer.is_none() && !self.is_table() {
+            return Err(Usage("--date-order needs --format csv or --time-pointer".to_owned()));
+        }
         if self.tombstones && self.key_separator.is_none() && (self.key.is_none() || self.format() == Json) {
             return Err(Usage("--tombstones needs --key-separator, or --key with --format text or whole".to_owned()));
         }
@@ -256,6 +264,7 @@ impl RecordArgs {
                 InputFormat::Text => Format::Text,
                 InputFormat::Whole => Format::Whole,
             },
+            is_format_assumed: self.format.is_none() && self.values_pointer.is_none(),
             encoding: self.encoding,
             csv: CsvOptions {
                 delimiter: self.delimiter,
@@ -270,6 +279,7 @@ impl RecordArgs {
             key_pointer: self.key_pointer.clone(),
             time_pointer: self.time_pointer.clone(),
             time_unit: self.time_unit,
+            date_order: self.date_order,
             key_separator: self.key_separator.as_deref().map(<[u8]>::to_vec),
             terminator: self.terminator.as_deref().map(<[u8]>::to_vec),
             keeps_cr: self.keep_cr,
@@ -290,15 +300,10 @@ impl RecordArgs {
         })
     }
 
-    /// Another format that the first value suggests.
-    fn hint(&self, first: &Value) -> Option<&'static str> {
-        let Value::Json(json) = first else { return None };
-        match self.format() {
-            InputFormat::Records => None,
-            _ if Record::from_wire(json.get()).is_ok() => Some(RECORDS_HINT),
-            InputFormat::Json if json.get().starts_with('[') && self.key_separator.is_none() => Some(ARRAY_HINT),
-            _ => None,
-        }
+    /// Whether a value suggests `--format records`.
+    fn is_whole_record(&self, value: &Value) -> bool {
+        self.format() != InputFormat::Records
+            && matches!(value, Value::Json(json) if Record::from_wire(json.get()).is_ok())
     }
 
     fn failure(&self, error: &InputError) -> anyhow::Error {
@@ -309,8 +314,6 @@ impl RecordArgs {
 
 const RECORDS_HINT: &str = "the input has whole records, and each is taken as a value; --format records copies their keys, \
                             times, headers and tombstones";
-/// The hint for an input whose only value is an array.
-const ARRAY_HINT: &str = "the input is one array, which is one record; --format array makes a record of each element";
 
 fn new_value(value: Value) -> NewValue {
     match value {

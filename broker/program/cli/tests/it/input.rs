@@ -32,9 +32,11 @@ fn json_is_read_in_each_form() {
         assert_eq!(store(&server, &format!("t{number}"), &[], form, "%v").1, ORDERS, "{number}");
     }
     let array = by_lines.replace('\n', "");
-    let (notes, values) = store(&server, "one", &[], &array, "%v");
-    assert!(notes.contains("--format array") && values.trim() == array, "{notes}{values}");
-    assert_eq!(store(&server, "each", &["--format", "array"], &array, "%v"), (String::new(), ORDERS.to_owned()));
+    assert_eq!(store(&server, "one", &["--format", "json"], &array, "%v").1.trim(), array);
+    assert_eq!(store(&server, "each", &[], &array, "%v"), (String::new(), ORDERS.to_owned()));
+    let printed = server.pipe(&["produce", "pages"], format!("{array}\n{array}\n"));
+    assert!(printed.out.starts_with("0 stored"), "{printed:?}");
+    assert!(printed.failed(1).contains("--format array"));
     let error = server.pipe(&["produce", "nan"], "{\"amount\":NaN}\n").failed(1);
     assert!(error.contains("line 1: ") && error.contains("no NaN"), "{error}");
 }
@@ -69,6 +71,24 @@ fn a_table_gives_objects_with_keys_and_times() {
     let flags = "--format csv --delimiter ; --decimal comma --header-line 2 --columns x,y --text-columns x";
     let flags: Vec<_> = flags.split(' ').collect();
     assert_eq!(store(&server, "u", &flags, "1;2\na;b\n3;1.234\n", "%v").1, "{\"x\":\"3\",\"y\":1234}\n");
+}
+
+#[test]
+fn the_dates_of_a_table_sort_as_dates_or_nothing_is_stored() {
+    let server = Server::new(&[]);
+    let flags = ["--format", "csv", "--time-pointer", "/day"];
+    store(&server, "sales", &flags, "n,day\n1,3/9/2019\n2,3/28/2019\n3,3/10/2019\n", "%v");
+    assert_eq!(server.select("day FROM sales ORDER BY day DESC LIMIT 1"), ["2019-03-28"]);
+
+    let ambiguous = "n,day\n1,3/3/2019\n2,3/9/2019\n";
+    let printed = server.pipe(&[&["produce", "early"], &flags[..]].concat(), ambiguous);
+    assert!(printed.out.starts_with("0 stored"), "{printed:?}");
+    assert!(printed.failed(1).contains("line 3: \"3/9/2019\" in the column \"day\" is ambiguous"));
+    let stated = [&flags[..], &["--date-order", "day-first"]].concat();
+    assert_eq!(
+        store(&server, "early", &stated, ambiguous, "%d").1,
+        "2019-03-03T00:00:00.000Z\n2019-09-03T00:00:00.000Z\n"
+    );
 }
 
 #[test]

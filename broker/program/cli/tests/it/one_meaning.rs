@@ -291,7 +291,7 @@ fn produce(input: &Input<'_>) -> Option<Reading> {
         return None;
     }
     let options = Options { format: Format::Json, time_pointer: "/nested/v".parse().ok(), ..Options::default() };
-    let entry = Reader::new(input.record.as_bytes(), options).expect("it is JSON").next().expect("a value");
+    let entry = Reader::new(input.record.as_bytes(), options).and_then(|mut reader| reader.next().expect("a value"));
     Some(match entry {
         Ok(entry) => Reading { value: entry.timestamp.map(|time| time.0 as f64), message: String::new() },
         Err(error) => Reading { value: None, message: error.message(Door::Flags) },

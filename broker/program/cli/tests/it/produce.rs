@@ -41,8 +41,8 @@ fn any_line_can_be_text() {
     let lines = b"not json\n\n {\r\n last";
     server.pipe(&["produce", "t", "--format", "text"], lines).ok();
     assert_eq!(server.levada(&["consume", "t"]).ok().as_bytes(), b"not json\n\n {\n last\n");
-    server.pipe(&["produce", "bytes", "--format", "text"], b"\xff\xfe\n").ok();
-    assert_eq!(records(&server, "bytes")[0]["value_base64"], "//4=");
+    server.pipe(&["produce", "bytes", "--format", "text"], b"\xff\xfd\n").ok();
+    assert_eq!(records(&server, "bytes")[0]["value_base64"], "//0=");
 }
 
 #[test]

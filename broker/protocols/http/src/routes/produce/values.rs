@@ -44,8 +44,9 @@ use reading::ReadingParams;
 /// Unless you set `format`, the `Content-Type` determines how the body is split into values:
 ///
 /// - `application/json`, any `+json` type, `application/octet-stream`, a form (as curl sends by default) or no type:
-///   The body is one JSON value, or several in a row. Each element of an array becomes a value. If the body is a form
-///   whose only field is `payload`, the JSON is read from that field.
+///   The body is one JSON value, or several in a row. If the body is one array, each element becomes a value. An array
+///   among other values is ambiguous, and needs `format`. If the body is a form whose only field is `payload`, the JSON
+///   is read from that field.
 /// - `application/x-ndjson`, `application/jsonl`: As above, except that an array is a single value.
 /// - `text/csv`, `text/tab-separated-values`: Each row becomes a JSON object. If a schema encodes the rows, its fields
 ///   determine the types of the cells.
@@ -53,7 +54,7 @@ use reading::ReadingParams;
 ///
 /// With `format=whole`, the body is stored as one value, byte for byte.
 ///
-/// The broker detects a byte order mark, UTF-16, gzip and zstd. The request headers `Record-Header-NAME` and `ce-NAME`
+/// The broker detects a byte order mark, gzip and zstd. The request headers `Record-Header-NAME` and `ce-NAME`
 /// are stored with each record, as for `POST /v1/topics/{topic}/raw`. The data of a binary-mode CloudEvent is stored as
 /// one value, unless you set `format` or `values_pointer`.
 #[utoipa::path(

@@ -307,7 +307,7 @@ async fn a_body_from_which_the_secret_cannot_be_removed_is_not_kept() {
     let broker = Secured::start(|_| {}).await;
     put(&broker, "a", json!({ "preset": "segment", "secret": SECRET })).await.expect(201);
     let text = json!({ "writeKey": SECRET }).to_string();
-    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16 = crate::produce::utf16(&text);
     let packed = gzip(text.as_bytes());
     let cut = packed[..packed.len() - 4].to_vec();
     for (header, body, expected) in [

@@ -58,6 +58,8 @@ async fn the_type_or_the_format_says_what_one_value_is() {
         ("", JSON, "[1,[2]]", "value", json!([1, [2]])),
         ("?format=json", JSON, "[1,2]", "value", json!([[1, 2]])),
         ("", "application/x-ndjson", "[1]\n[2]\n", "value", json!([[1], [2]])),
+        ("?format=array", FORM, "[1]\n[2]\n", "value", json!([1, 2])),
+        ("?date_order=day-first", "text/csv", "n,d\n1,1/2/2026\n", "value", json!([{ "n": 1, "d": "2026-02-01" }])),
         ("", JSON, "[null]", "value_text", json!(["null"])),
         ("", "text/plain", "[INFO] up\r\n[WARN] down\r\n", "value_text", json!(["[INFO] up", "[WARN] down"])),
         ("?format=text", "text/plain", "{a}\n", "value_text", json!(["{a}"])),
@@ -146,6 +148,8 @@ async fn bad_input_stores_nothing_and_names_line_and_cause() {
         ("t/values", "text/csv; charset=none", "a\n1\n", 415, json!(null), "charset"),
         ("t/values", "text/csv; header=absent", "a\nb\n", 400, json!(null), "columns="),
         ("t/values?delimiter=;", JSON, "1", 400, json!(null), "format=csv"),
+        ("t/values", FORM, "[1,\"a\"]\n[2,\"b\"]\n", 422, json!(2), "format=json"),
+        ("t/values?date_order=day-first", JSON, "1", 400, json!(null), "time_pointer"),
         ("t/values?time_unit=s", JSON, "1", 400, json!(null), "time_pointer"),
         ("t/values?format=xml", JSON, "1", 400, json!(null), "for format: expected json"),
     ] {

@@ -40,8 +40,11 @@ pub(super) struct ReadingParams {
     time_pointer: Option<String>,
     /// The unit of a numeric timestamp: `s`, `ms`, `us` or `ns`
     time_unit: Option<String>,
-    /// The encoding of the text, like `windows-1252`; by default the `charset` of the Content-Type, or else UTF-8 or
-    /// UTF-16
+    /// The order of day and month in a date like `01/02/2026`, in CSV or at `time_pointer`: `day-first` or
+    /// `month-first`; by default the first dates decide
+    date_order: Option<String>,
+    /// The encoding of text without a byte order mark, like `windows-1252`; by default the `charset` of the
+    /// Content-Type, or else UTF-8
     encoding: Option<String>,
     /// CSV: the character between the fields, or `tab`; by default it is detected
     delimiter: Option<String>,
@@ -93,8 +96,10 @@ impl Reading {
             _ => format_of(&media),
         };
         let mut fault = chosen.as_ref().err().cloned();
+        let chosen_format = chosen.unwrap_or(format.unwrap_or_default());
         let options = Options {
-            format: chosen.unwrap_or(format.unwrap_or_default()),
+            format: chosen_format,
+            is_format_assumed: !is_stated && values_pointer.is_none() && chosen_format != Format::Json,
             kept_members: params
                 .value("keep_members", |list| KeptMembers::parse(list, values_pointer.as_ref()))?
                 .unwrap_or_default(),
@@ -102,6 +107,7 @@ impl Reading {
             key_pointer: params.parsed("key_pointer")?,
             time_pointer: params.parsed("time_pointer")?,
             time_unit: params.parsed("time_unit")?,
+            date_order: params.parsed("date_order")?,
             encoding: match params.parsed::<Encoding>("encoding")? {
                 Some(_) if is_whole => {
                     return Err(Problem::new(
@@ -262,6 +268,8 @@ fn may_be_in_json(line: &[u8]) -> bool {
 fn check_format(options: &Options) -> Result<(), Problem> {
     let detail = if options.format != Format::Csv && options.csv != CsvOptions::default() {
         "delimiter, decimal, quoting, header_line, columns and text_columns are for CSV; add format=csv"
+    } else if options.date_order.is_some() && options.format != Format::Csv && options.time_pointer.is_none() {
+        "date_order is for CSV, or for a time_pointer"
     } else if options.values_pointer.is_some() && !matches!(options.format, Format::Json | Format::Array) {
         "values_pointer is for JSON; use format=json"
     } else {
