@@ -1,8 +1,8 @@
-//! Programs that use a release keep working: nothing of its HTTP API, its command line or its metrics vanishes or
-//! becomes required.
+//! Programs that use the previous release keep working: nothing of its HTTP API, its command line or its metrics
+//! vanishes or becomes required by accident.
 //!
-//! `tests/releases` has a listing of each release, and its README says how to add one. Not here: what a request or a
-//! flag does.
+//! `tests/releases` has the listing of that release, and its README says how to make a break. Not here: what a request
+//! or a flag does.
 
 mod help;
 mod openapi;
@@ -20,13 +20,6 @@ const CURRENT: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/interface.txt");
 const SEPARATOR: &str = " | ";
 /// Begins a fact that names what the caller must give. Such a fact may vanish, but an old item must not get a new one.
 const REQUIRES: &str = "requires ";
-/// Changes that break no program: the health checks accept any `Host`, so this error no longer occurs.
-const HARMLESS: [&str; 4] = [
-    "`GET /healthz` has lost `421`",
-    "`GET /healthz 421 application/problem+json` is gone",
-    "`GET /readyz` has lost `421`",
-    "`GET /readyz 421 application/problem+json` is gone",
-];
 
 /// The items of an interface, such as an operation, a field or a flag, each with the facts that a program can depend
 /// on.
@@ -87,7 +80,7 @@ async fn read_page(server: &Server, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn nothing_of_a_release_vanishes_or_becomes_required() {
+async fn nothing_of_the_previous_release_vanishes_or_becomes_required() {
     let server = Server::new(&[]);
     let mut current = Listing::default();
     let document = serde_json::from_str(&read_page(&server, "/openapi.json").await).expect("JSON");
@@ -98,12 +91,10 @@ async fn nothing_of_a_release_vanishes_or_becomes_required() {
 
     let files = fs::read_dir(RELEASES).expect("a folder").map(|entry| entry.expect("an entry").path());
     let releases: Vec<_> = files.filter(|file| file.extension().is_some_and(|extension| extension == "txt")).collect();
-    assert!(!releases.is_empty(), "{RELEASES} has no listing");
-    for release in releases {
-        let mut breaks = current.breaks_since(&Listing::parse(&fs::read_to_string(&release).expect("a listing")));
-        breaks.retain(|change| !HARMLESS.contains(&change.as_str()));
-        assert!(breaks.is_empty(), "since {}:\n{}", release.display(), breaks.join("\n"));
-    }
+    let [release] = &releases[..] else { panic!("{RELEASES} must have one listing") };
+    let breaks = current.breaks_since(&Listing::parse(&fs::read_to_string(release).expect("a listing")));
+    let remedy = "if that is intended, edit the listing and add the break to CHANGELOG.md";
+    assert!(breaks.is_empty(), "since {}:\n{}\n{remedy}", release.display(), breaks.join("\n"));
 }
 
 #[test]

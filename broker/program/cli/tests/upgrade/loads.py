@@ -20,8 +20,6 @@ PAUSE_S = 0.02
 class Load(ABC):
     """Repeats its step in a thread, with the token of the principal `shop`."""
 
-    # A release without this command cannot run the load.
-    command = "topic"
     result: Future[None]
 
     def __init__(self, cluster: Cluster, token: str | None) -> None:
@@ -103,8 +101,6 @@ class HttpProducer(Writer):
 class InletSender(Writer):
     """It delivers each order twice, often to nodes of two versions."""
 
-    command = "inlet"
-
     def set_up(self, program: str) -> None:
         super().set_up(program)
         self.cluster.run(program, "inlet set orders --topic orders --id body:/id --option key_pointer=/customer")
@@ -151,8 +147,6 @@ class KafkaGroup(Reader):
 class Query(Reader):
     """A persistent query counts each order once."""
 
-    command = "sql"
-
     def set_up(self, program: str) -> None:
         self.totals: dict[str, tuple[int, int]] = {}
         statements = """CREATE STREAM orders (id STRING, customer STRING, total BIGINT);
@@ -187,8 +181,6 @@ class Query(Reader):
 
 class QueueWorker(Reader):
     """It accepts each job in one transaction with its result, so each order has one result."""
-
-    command = "queue"
 
     def set_up(self, program: str) -> None:
         self.accepted = 0

@@ -1,8 +1,8 @@
 """Upgrades a cluster from the program OLD to the program NEW, with the steps of broker/docs/operate/upgrade.md: `main.py OLD NEW`.
 
 In the first run, the first node returns to OLD once. Then three nodes and a single node hold the upgrade, and all of them return.
-All loads must advance after each step, and in the end each acknowledged order counts once. A load that OLD cannot run begins after
-the last node. .ci/upgrade builds OLD, and installs the Kafka client.
+All loads must advance after each step, and in the end each acknowledged order counts once. OLD is the previous release.
+.ci/upgrade builds it, and installs the Kafka client.
 """
 
 import json
@@ -13,17 +13,13 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from loads import HttpProducer, InletSender, KafkaGroup, KafkaProducer, Load, Query, QueueWorker, assert_has_each_once
-from nodes import Cluster, Node, Problem, has_command
+from nodes import Cluster, Node, Problem
 from processes import TIMEOUT_S, Sandbox, wait_for
 
 # The number of nodes, and whether they hold the upgrade.
 RUNS = [(3, False), (3, True), (1, True)]
 # Each load finishes at least so many orders between two steps.
 STEP_ORDERS = 50
-# From this feature level on, a new JSON Schema has the rule `unevaluatedProperties`.
-UNEVALUATED_LEVEL = 16
-# The first feature level with REBUILD.
-REBUILD_LEVEL = 16
 
 
 class Upgrade:
@@ -41,29 +37,25 @@ class Upgrade:
         size = len(cluster.nodes)
         wait_for(lambda: [node["voter"] for node in json.loads(cluster.request(cluster.operator_token, "cluster"))["nodes"]], [True] * size)
         cluster.run(self.old, f"topic create orders --partitions 3 --replication-factor {size}")
-        token, revoked = self.create_tokens() if cluster.has_login else (None, None)
+        token, revoked = self.create_tokens()
         writers = [HttpProducer(cluster, token), InletSender(cluster, token), KafkaProducer(cluster, token)]
         readers = [KafkaGroup(cluster, token), Query(cluster, token), QueueWorker(cluster, token)]
         for load in writers + readers:
             cleanup.callback(load.is_stopping.set)
-        self.start_loads(self.old, [load for load in writers + readers if has_command(self.old, load.command)])
+            load.start(self.old)
+            self.running.append(load)
+        self.wait_for_progress()
 
         self.restart(first, self.new)
         old_level = self.level_at(first)
-        if old_level == UNEVALUATED_LEVEL - 1:
-            assert not self.checks_unevaluated("early"), "a new node stores no rule that the old nodes lack"
-        if old_level >= REBUILD_LEVEL:
-            self.redrive_and_rebuild()
+        self.redrive_and_rebuild()
         if self.is_held:
             self.return_and_finalize(old_level)
         else:
             self.return_and_finish(old_level)
         new_level = int(re.findall(r"feature level (\d+)", self.sandbox.run(self.new, "--version")[0])[0])
         wait_for(lambda: [self.level_at(node) for node in cluster.nodes], [new_level] * size)
-        if old_level == UNEVALUATED_LEVEL - 1:
-            assert not self.checks_unevaluated("early"), "a stored schema keeps its verdicts"
-        assert self.checks_unevaluated("late")
-        self.start_loads(self.new, [load for load in writers + readers if load not in self.running])
+        self.wait_for_progress()
 
         for writer in writers:
             writer.stop()
@@ -72,10 +64,8 @@ class Upgrade:
         for reader in readers:
             reader.check(orders)
             reader.stop()
-        if revoked:
-            self.assert_is_rejected(revoked)
-        if old_level < new_level:
-            self.assert_cannot_return(cluster.nodes[-1])
+        self.assert_is_rejected(revoked)
+        self.assert_cannot_return(cluster.nodes[-1])
         for process in self.sandbox.processes:
             assert "panicked" not in process.log.read_text(), process.child.args
         print(f"from feature level {old_level} to {new_level}: each of {len(orders)} orders counts once")
@@ -109,7 +99,7 @@ class Upgrade:
         self.wait_for_progress()
 
     def redrive_and_rebuild(self) -> None:
-        """The new program takes both steps in the form of the old level. The old program cannot read any other form."""
+        """The new program takes both steps in a form that the old program can read."""
         cluster = self.cluster
         self.run_sql("CREATE STREAM tips (n INT); CREATE STREAM tips_copy AS SELECT n FROM tips; INSERT INTO tips VALUES (1)")
         cluster.run(self.new, "topic create tips.dead-letter")
@@ -130,12 +120,6 @@ class Upgrade:
         token, revoked = (self.cluster.run(self.old, "token create shop").strip() for _ in range(2))
         self.cluster.run(self.old, f"token revoke {revoked}")
         return token, revoked
-
-    def start_loads(self, program: str, loads: list[Load]) -> None:
-        for load in loads:
-            load.start(program)
-            self.running.append(load)
-        self.wait_for_progress()
 
     def restart(self, node: Node, program: str) -> None:
         print(f"node {node.number} gets the {'old' if program == self.old else 'new'} program", flush=True)
@@ -158,12 +142,6 @@ class Upgrade:
             text = self.cluster.run(self.new, "cluster describe", node)
             assert f"feature level {min(levels)}: the upgrade waits for node" in text, text
         return min(levels)
-
-    def checks_unevaluated(self, subject: str) -> bool:
-        """Registers a schema at the first node, unless the subject has it."""
-        schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", "title": subject, "unevaluatedProperties": False}
-        (self.sandbox.folder / "schema.json").write_text(json.dumps(schema))
-        return "does not check" not in self.cluster.run(self.new, f"schema register {subject} schema.json --type JSON --output json")
 
     def assert_is_rejected(self, token: str) -> None:
         try:

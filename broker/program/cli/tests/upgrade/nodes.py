@@ -5,7 +5,6 @@ import json
 import random
 import socket
 import ssl
-import subprocess
 import time
 import urllib.error
 import urllib.request
@@ -106,38 +105,29 @@ class Client:
 
 
 class Cluster(Client):
-    """With a login, the operator has the token of the administrator `ada`."""
+    """The operator has the token of the administrator `ada`."""
 
     def __init__(self, sandbox: Sandbox, program: str, size: int) -> None:
         super().__init__()
         self.sandbox = sandbox
         self.nodes = [Node(sandbox, number) for number in range(1, size + 1)]
-        self.has_login = has_command(program, "token")
         first, *others = self.nodes
-        first.flags = ["--auth=on"] if self.has_login else []
+        first.flags = ["--auth=on"]
         first.start(program)
-        if self.has_login:
-            self.operator_token = (sandbox.folder / "1/operator-token").read_text().strip()
-            self.run(program, "grant ada admin")
-            self.operator_token = self.run(program, "token create ada").strip()
+        self.operator_token = (sandbox.folder / "1/operator-token").read_text().strip()
+        self.run(program, "grant ada admin")
+        self.operator_token = self.run(program, "token create ada").strip()
         for node in others:
-            if self.has_login:
-                self.run(program, f"cluster invite invitation-{node.number}")
-                node.flags = ["--auth=on", f"--cluster-secret-file=invitation-{node.number}"]
-            node.flags.append(f"--join={first.address}")
+            self.run(program, f"cluster invite invitation-{node.number}")
+            node.flags = ["--auth=on", f"--cluster-secret-file=invitation-{node.number}", f"--join={first.address}"]
             node.start(program)
         if others:
             first.flags.append(f"--join={others[0].address}")
 
     def run(self, program: str, line: str, node: Node | None = None) -> str:
         """Runs a command as the operator, by default at the first node."""
-        login = [f"LEVADA_TOKEN={self.operator_token}"] if self.operator_token else []
         url = f"http://{(node or self.nodes[0]).address}"
-        return "\n".join(self.sandbox.run("env", *login, program, *line.split(), "--url", url))
-
-
-def has_command(program: str, name: str) -> bool:
-    return subprocess.run([program, "help", name], capture_output=True, check=False).returncode == 0
+        return "\n".join(self.sandbox.run("env", f"LEVADA_TOKEN={self.operator_token}", program, *line.split(), "--url", url))
 
 
 def reserve_address() -> str:
