@@ -25,8 +25,7 @@ export function createClient({ url, token, onWarning = logWarning }) {
   const headers = { 'content-type': 'application/json', ...(token && { authorization: `Bearer ${token}` }) };
   return {
     async sql(text, params = [], { idempotencyKey, strictChanges, waitMs, signal } = {}) {
-      // A node of an older release rejects the field, even if it is false.
-      const fields = { sql: text, wait_ms: waitMs, strict_changes: strictChanges || undefined };
+      const fields = { sql: text, wait_ms: waitMs, strict_changes: strictChanges };
       const body = withField(fields, 'params', paramsText(params));
       const ofKey = idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey };
       const request = { headers: { ...headers, ...ofKey, accept: 'application/x-ndjson' }, body, signal };

@@ -7,15 +7,10 @@ import type { ConnectionOptions, Problem } from './types/levada';
 /** The behaviour that differs between a subscription to topics and a subscription to a query. */
 export interface Reader {
   /** Returns the text of the `subscribe` frame. Throws if the options cannot be serialized as JSON. */
-  request(id: number, knowsVersions: boolean): string;
+  request(id: number): string;
   handle(frame: Frame): void;
   /** Whether a new `request` can avoid a problem that a retry cannot. */
   canStartAgain?(problem: Problem): boolean;
-  /**
-   * Handles a problem that concerns one of the reader's own frames and leaves the subscription alive. Returns
-   * false for any other problem.
-   */
-  handleRejection?(problem: Problem): boolean;
 }
 
 export class Channel implements Member {
@@ -27,8 +22,8 @@ export class Channel implements Member {
   #hasBegun = false;
   /** Whether the ticket predates this subscription, and so may lack a permission that the page now needs. */
   #hasOlderTicket = false;
-  /** The state of the socket at the last `subscribe`. */
-  #requested = { renewals: 0, knowsVersions: true };
+  /** How often the socket had renewed its ticket at the last `subscribe`. */
+  #renewals = 0;
   #retry?: ReturnType<typeof setTimeout>;
   #unhandled = 0;
   #failures = 0;
@@ -105,13 +100,13 @@ export class Channel implements Member {
     if (this.#isClosed || this.id !== undefined || !socket?.isOpen) return;
     const id = socket.takeId();
     try {
-      socket.send(this.#reader.request(id, socket.knowsVersions));
+      socket.send(this.#reader.request(id));
     } catch (error) {
       const detail = `\`params\` and \`filterConfig\` must be JSON: ${String(error)}`;
       return this.end({ status: 400, code: 'invalid-json', detail, retryable: false });
     }
     this.id = id;
-    this.#requested = { renewals: socket.renewals, knowsVersions: socket.knowsVersions };
+    this.#renewals = socket.renewals;
   }
 
   receive(frame: Frame): void {
@@ -136,17 +131,14 @@ export class Channel implements Member {
 
   #fail(problem: Problem, socket: Socket) {
     // A `credit` or a `sync` has crossed the end of the subscription, whose last frames are still to come.
-    if (problem.code === 'unknown-subscription' || this.#reader.handleRejection?.(problem)) return;
+    if (problem.code === 'unknown-subscription') return;
     this.forget();
     // A renewed ticket ends a query whose parameters have changed. If the cause is a lost permission, the 403 comes again.
-    if (problem.status === 403 && this.#requested.renewals !== socket.renewals) {
+    if (problem.status === 403 && this.#renewals !== socket.renewals) {
       this.subscribe();
     } else if (problem.status === 403 && this.#hasOlderTicket) {
       this.#hasOlderTicket = false;
       void socket.renewTicket().then(() => this.subscribe());
-    } else if (this.#requested.knowsVersions && /^\/versions: unknown/.test(problem.detail)) {
-      socket.knowsVersions = false;
-      this.subscribe();
     } else if (this.#reader.canStartAgain?.(problem) || problem.retryable) {
       this.#retry = setTimeout(() => this.subscribe(), backoffMs(this.#failures++));
       callPage(() => this.#options.onConnection?.(false));

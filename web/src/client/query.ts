@@ -4,7 +4,7 @@ import { callPage } from './broker';
 import { Channel, throwProblem } from './channel';
 import { Rows } from './rows';
 import type { Frame, SqlLine } from './socket';
-import { CLOSED, NOT_LIVE, OLDER_BROKER, syncError, Syncs } from './syncs';
+import { CLOSED, NOT_LIVE, syncError, Syncs } from './syncs';
 import type * as Api from './types/levada';
 import type { Change, Header, Problem, QueryOptions, QueryState, Row } from './types/levada';
 
@@ -189,9 +189,8 @@ export class Query<R = Row> implements Api.Query<R> {
       onError: (problem: Problem) => this.#fail(problem),
     };
     const channel: Channel = new Channel(options, {
-      request: (id, knowsVersions) => this.#request(id, knowsVersions),
+      request: (id) => this.#request(id),
       handle: (frame) => this.#receive(frame, channel),
-      handleRejection: (problem) => this.#handleRejection(problem),
       canStartAgain: (problem) => this.#canStartAgain(problem),
     });
     this.#channel = channel;
@@ -215,7 +214,7 @@ export class Query<R = Row> implements Api.Query<R> {
     else if (!isHeard) throwProblem(error);
   }
 
-  #request(id: number, knowsVersions: boolean): string {
+  #request(id: number): string {
     const { sql, name, params, from, intervalMs, idleMs } = this.#options;
     this.#progress = 'requested';
     this.#syncs.restart();
@@ -227,7 +226,8 @@ export class Query<R = Row> implements Api.Query<R> {
       params,
       interval_ms: intervalMs,
       idle_ms: idleMs,
-      ...(knowsVersions && { versions: true }),
+      // Nodes of 0.4.0 require it for a live query, and serve pages during a rolling upgrade.
+      versions: true,
       ...(this.#cursor ? { cursor: this.#cursor } : { from }),
     });
   }
@@ -256,16 +256,6 @@ export class Query<R = Row> implements Api.Query<R> {
     }
     if (code !== 'invalid-cursor' || this.#options.name === undefined || !this.#cursor) return false;
     this.#cursor = undefined;
-    return true;
-  }
-
-  /**
-   * Handles the rejection of a `sync` frame by a node of an earlier release, which knows neither the frame
-   * nor its field.
-   */
-  #handleRejection({ detail }: Problem): boolean {
-    if (!/^\/(number|type): unknown/.test(detail)) return false;
-    this.#syncs.reject(OLDER_BROKER);
     return true;
   }
 

@@ -59,10 +59,6 @@ const LINGER_MS = 1000;
 export class Socket {
   static readonly #inUse = new Set<Socket>();
 
-  /**
-   * Whether the broker knows the field `versions`. False after a node of an earlier release has rejected it.
-   */
-  knowsVersions = true;
   readonly tickets: Tickets;
   readonly #address: string;
   readonly #members = new Set<Member>();
@@ -180,7 +176,7 @@ export class Socket {
       });
     }
     socket.onopen = () => {
-      this.#isOpen = this.knowsVersions = true;
+      this.#isOpen = true;
       this.#refusals = this.#rejections = 0;
       socket.onclose = () => this.#reconnect();
       for (const member of [...this.#members]) member.subscribe();

@@ -4,10 +4,6 @@ import type { Problem } from './types/levada';
 
 export const CLOSED = clientProblem('closed', 'the query is closed');
 export const NOT_LIVE = clientProblem('not-live', 'sync needs a query that begins with LIVE');
-export const OLDER_BROKER = clientProblem(
-  'older-broker',
-  'this node of the broker is too old for sync: upgrade all nodes',
-);
 
 interface Call {
   number: number;

@@ -485,13 +485,6 @@ test.each([
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test('a node that does not know versions gets the query without that field', async () => {
-  startStore();
-  const socket = await accept();
-  socket.receive({ type: 'error', problem: { status: 422, detail: '/versions: unknown field' } });
-  expect(socket.requests.map((request) => 'versions' in request)).toEqual([true, false]);
-});
-
 test('a query whose source has changed waits for that name, and replaces its rows', async () => {
   const onWarning = vi.fn();
   const page = query({ url: OPTIONS.url, sql: 'SELECT', onRows: vi.fn(), onWarning });
@@ -614,14 +607,10 @@ test('a query without a listener runs while a sync waits', async () => {
   expect(socket.sent.at(-1)?.type).toBe('unsubscribe');
 });
 
-test('a sync is rejected by an older broker, by an error, after close, and without LIVE', async () => {
+test('a sync is rejected by an error, after close, and without LIVE', async () => {
   const { store } = startStore();
-  const socket = await acceptQuery(LIVE);
+  await acceptQuery(LIVE);
   send(version());
-  const unknown = follow(store.sync());
-  socket.receive({ type: 'error', problem: { status: 422, detail: '/number: unknown field' } });
-  send(row(1, 'a'), version());
-  expect([await unknown(), store.state.rows]).toEqual(['older-broker', [{ n: 1 }]]);
   const closed = follow(store.sync());
   store.close();
   expect([await closed(), await follow(store.sync())()]).toEqual(['closed', 'closed']);

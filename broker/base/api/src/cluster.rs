@@ -17,9 +17,8 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// The lowest feature level among all nodes. A node can be downgraded only to a version that supports at least this
-    /// level. Absent if the responding node's version is below level 15.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub feature_level: Option<u32>,
+    /// level.
+    pub feature_level: u32,
     /// The id of the responding node.
     pub node: u32,
     /// All nodes, ordered by id.
@@ -85,9 +84,8 @@ pub struct Node {
     /// Whether the node votes on metadata changes.
     pub voter: bool,
     /// The feature level of the version that the node last started with, unless it is holding back an upgrade
-    /// (`--hold-upgrade`). Absent if the responding node's version is below level 15.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub feature_level: Option<u32>,
+    /// (`--hold-upgrade`).
+    pub feature_level: u32,
     /// The higher feature level of the node's binary, while the node is holding back an upgrade (`--hold-upgrade`).
     /// Absent if the node does not respond, or if the responding node has not been upgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -315,13 +315,11 @@ fn clock_warning(node: &Node) -> Option<String> {
 
 /// Says whether a node can go back to an older version.
 fn level_line(cluster: &Cluster) -> String {
-    let Some(level) = cluster.feature_level else {
-        return "\nthis node has an older version, which shows no feature level; ask an upgraded node".to_owned();
-    };
+    let level = cluster.feature_level;
     if cluster.warning.is_some() {
         return format!("\nfeature level {level} or higher: no controller confirms it");
     }
-    let older = cluster.nodes.iter().filter(|node| node.pending_level.or(node.feature_level) == Some(level));
+    let older = cluster.nodes.iter().filter(|node| node.pending_level.unwrap_or(node.feature_level) == level);
     let older: Vec<_> = older.map(|node| node.id).collect();
     if older.len() == cluster.nodes.len() {
         format!("\nfeature level {level}: no node can return to a version with a lower level")
@@ -357,10 +355,9 @@ fn node_row(node: &Node, cluster: &Cluster) -> [String; 9] {
         role.to_owned(),
         node.leaders.to_string(),
         node.replicas.to_string(),
-        match (node.feature_level, node.pending_level) {
-            (Some(level), Some(pending)) => format!("{level}, {pending} pending"),
-            (Some(level), None) => level.to_string(),
-            (None, _) => "-".to_owned(),
+        match node.pending_level {
+            Some(pending) => format!("{}, {pending} pending", node.feature_level),
+            None => node.feature_level.to_string(),
         },
         node.disk.map_or_else(|| "-".to_owned(), disk_text),
     ]

@@ -23,10 +23,6 @@ ROOT = Path(__file__).resolve().parents[4]
 MANUAL = ROOT / "broker/docs"
 INDEX = MANUAL / "README.md"
 INTERNALS = MANUAL / "internals"
-# It only says where its page has moved to.
-OLD_PAGE = MANUAL / "formats/websocket.md"
-# The alerts of earlier releases link to these paths of the installed manual.
-RELEASED_PATHS = {Path("monitoring.md"): MANUAL / "operate/monitoring.md"}
 PICTURES = {".png", ".svg", ".webp"}
 # A browser needs seconds to colour a larger text.
 SOURCE_BYTES_MAX = 200_000
@@ -105,10 +101,8 @@ def main() -> None:
             if page not in in_menu:
                 in_menu.add(page)
                 menu.append(menu_line(depth + 1, link["title"], place_of(page)))
-    for page in sorted(set(MANUAL.rglob("*.md")) - set(INTERNALS.rglob("*.md")) - in_menu - {OLD_PAGE}):
+    for page in sorted(set(MANUAL.rglob("*.md")) - set(INTERNALS.rglob("*.md")) - in_menu):
         sys.exit(f"site: the index lacks {page.relative_to(ROOT)}: add a link to {INDEX.relative_to(ROOT)}")
-    for place, page in RELEASED_PATHS.items():
-        book.write_page(place, page.read_text(), page.parent)
     book.write_pending()
 
     # mdBook renders only the pages of its menu.

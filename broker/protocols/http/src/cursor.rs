@@ -2,7 +2,6 @@
 //!
 //! Not here: the positions themselves (the engine), and the cursors of lists, which are names.
 
-mod earlier;
 mod envelope;
 mod group;
 mod topics;

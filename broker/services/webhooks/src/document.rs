@@ -122,7 +122,6 @@ pub(crate) fn describe(engine: &EngineHandle, queue: &GroupName, webhook: &Webho
         warning: webhook.replies.as_ref().and_then(|replies| {
             engine.image().reply_cycle_warning(&[&webhook.topic], [replies.topic.clone()].into_iter().collect_tree())
         }),
-        has_headers: !webhook.headers.is_empty(),
         header_names: webhook.headers.keys().cloned().collect(),
         secret: None,
         last_error: None,

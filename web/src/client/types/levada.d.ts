@@ -83,7 +83,7 @@ export interface QueryState<R = Row> {
 }
 
 export interface SyncError extends Error {
-  /** The error of the query, or one with the code `closed`, `not-live` or `older-broker`. */
+  /** The error of the query, or one with the code `closed` or `not-live`. */
   problem: Problem;
 }
 

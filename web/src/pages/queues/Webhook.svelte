@@ -80,7 +80,7 @@
                 <a href={href('topics', webhook.reply_topic)}>{webhook.reply_topic}</a>
               </span>
             {/if}
-            {#if webhook.has_headers}<span>with your headers</span>{/if}
+            {#if webhook.header_names?.length}<span>with your headers</span>{/if}
             {#if session.login?.required}<span>owner <b>{webhook.owner}</b></span>{/if}
           </div>
         </div>

@@ -59,7 +59,7 @@
         {const { id, address, rack, voter, disk, replicas, leaders } = $derived(node)}
         {const rates = $derived(samples.rates(nodeMetric(id, 'records_in'), 180))}
         {const pending = $derived(node.pending_level ? ` (${node.pending_level} pending)` : '')}
-        {const level = $derived(node.feature_level ? `, level ${node.feature_level}${pending}` : '')}
+        {const level = $derived(`, level ${node.feature_level}${pending}`)}
         {const isSilent = $derived(!node.alive || samples.latest?.cluster?.missing_nodes.includes(id))}
         <tr>
           <td><b>Node {id}</b> <small class="opt">{address}{rack ? `, rack ${rack}` : ''}</small></td>

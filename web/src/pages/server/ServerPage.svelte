@@ -47,7 +47,7 @@
     <div class="facts">
       <span>this is node <b>{cluster.value.node}</b></span>
       {#if cluster.value.commit}<span>commit <code>{cluster.value.commit}</code></span>{/if}
-      {#if cluster.value.feature_level}<span>feature level <b>{cluster.value.feature_level}</b></span>{/if}
+      <span>feature level <b>{cluster.value.feature_level}</b></span>
       <span>cluster <code>{cluster.value.cluster_id}</code></span>
     </div>
     {#if upgrade}<p>{upgrade}</p>{/if}

@@ -3,9 +3,9 @@
 import { nameNodes } from './moves';
 
 interface Levels {
-  feature_level?: number;
+  feature_level: number;
   warning?: string;
-  nodes: { id: number; feature_level?: number; pending_level?: number }[];
+  nodes: { id: number; feature_level: number; pending_level?: number }[];
 }
 
 /**

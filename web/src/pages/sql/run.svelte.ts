@@ -58,10 +58,7 @@ export class Run {
       try {
         return await this.#send({ ...this.request, sql, strict_changes: hasChange(sql) || undefined });
       } catch (error) {
-        const failure = ApiError.from(error);
-        // During an upgrade, an older node rejects the field before it runs any statement.
-        if (failure.at('/strict_changes')) return await this.#send({ ...this.request, sql });
-        const { problem } = failure;
+        const { problem } = ApiError.from(error);
         const range = rangeOf(sql, problem);
         if (problem?.code !== 'suspicious-change' || !range) throw error;
         if (!(await this.#ask(sql.slice(range.from, range.to), problem))) return;

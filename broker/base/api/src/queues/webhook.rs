@@ -105,8 +105,6 @@ pub struct Webhook {
     /// A warning that the replies flow back into the queue's own topic; absent if they do not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// Whether the webhook sends additional headers.
-    pub has_headers: bool,
     /// The names of the additional headers; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub header_names: Vec<String>,

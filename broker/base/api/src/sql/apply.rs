@@ -31,10 +31,6 @@ pub struct ApplySql {
     /// result, additional failures abort the rebuild.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accept_errors: Vec<String>,
-    /// If true, the processors in `assume` are rebuilt together with a stream that they read, and `announce` marks the
-    /// sinks of the processors that change. `assume` may then contain processors in any request.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub rebuild_processors: bool,
     /// If true, changed queries are replaced as by `CREATE OR REPLACE` where possible, and keep their earlier rows.
     #[serde(default)]
     pub keep_state: bool,
@@ -60,7 +56,8 @@ pub struct ApplySql {
     /// them as changed.
     #[serde(default)]
     pub announce: bool,
-    /// Only with `dry_run` or `announce`: the changes that the client will make itself.
+    /// The changes that the client will make itself. Its processors are rebuilt together with a stream that they read.
+    /// All its other fields need `dry_run` or `announce`.
     #[serde(default, deserialize_with = "object")]
     pub assume: Assumed,
 }
@@ -197,11 +194,6 @@ pub enum ChangeAction {
 }
 
 impl Assumed {
-    /// Whether no change is assumed.
-    pub fn is_empty(&self) -> bool {
-        self.has_only_processors() && self.processors.is_empty()
-    }
-
     /// Whether all assumed changes are in `processors`.
     pub fn has_only_processors(&self) -> bool {
         self.modules.is_empty() && self.schemas.is_empty() && self.topics.is_empty() && self.mirrored_tables.is_empty()

@@ -162,8 +162,8 @@ impl<'f> Members<'f> {
             cursor: self.take("cursor")?,
             strict_changes: false,
         };
-        let versions = self.take("versions")?.unwrap_or(false);
-        Ok(ClientFrame::Query { id: self.need("id")?, request: Box::new(request), versions })
+        self.skip_versions()?;
+        Ok(ClientFrame::Query { id: self.need("id")?, request: Box::new(request) })
     }
 
     fn named_query(&mut self, name: String) -> Result<ClientFrame, Problem> {
@@ -174,8 +174,13 @@ impl<'f> Members<'f> {
             interval_ms: self.take_whole("interval_ms")?,
             cursor: self.take("cursor")?,
         };
-        let versions = self.take("versions")?.unwrap_or(false);
-        Ok(ClientFrame::NamedQuery { id: self.need("id")?, request: Box::new(request), versions })
+        self.skip_versions()?;
+        Ok(ClientFrame::NamedQuery { id: self.need("id")?, request: Box::new(request) })
+    }
+
+    /// Clients send `versions`, because 0.4.0 requires it for a live query.
+    fn skip_versions(&mut self) -> Result<(), Problem> {
+        self.take::<bool>("versions").map(drop)
     }
 
     fn queue(&mut self, queue: String) -> Result<ClientFrame, Problem> {

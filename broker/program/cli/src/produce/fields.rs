@@ -35,9 +35,8 @@ pub(super) async fn of_values(client: &Client, topic: &str, choice: Option<Schem
     let schema =
         Schema::parse(content.schema_type.unwrap_or_default(), content.schema.into(), &references, Strictness::Stored);
     let Ok(schema) = schema else { return Ok(CsvSchema::default()) };
-    // A topic of an older broker has no such setting.
     let wire = settings.get(WireFormat::SETTING).and_then(|value| WireFormat::named(value.as_str()?));
-    let wire = wire.unwrap_or(if settings.is_empty() { WireFormat::Confluent } else { WireFormat::Legacy });
+    let wire = wire.unwrap_or(WireFormat::Confluent);
     Ok(schema.message(message.as_deref()).map(|message| schema.csv_schema(message, wire)).unwrap_or_default())
 }
 

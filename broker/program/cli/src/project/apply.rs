@@ -121,7 +121,6 @@ impl ApplyCommand {
         Ok(ApplySql {
             accept_loss: self.accept_loss.clone(),
             accept_errors: self.accept_errors.clone(),
-            rebuild_processors: !manifest.entries("processors").is_empty(),
             keep_state: self.keep_state,
             prune: self.prune.clone(),
             project: manifest.name().map(str::to_owned),
@@ -143,7 +142,7 @@ impl ApplyCommand {
             mirrored_tables: mirrors::new_tables(&context.mirrors),
             processors: processors::read(context.manifest)?,
         };
-        let mut statements = Statements::new(context, files);
+        let statements = Statements::new(context, files);
         let sql = statements.dry_run(&assume, !self.only_plans()).await?;
         statements.announce(&assume, &sql, &mut plan);
         modules::prune(context, &sql, &mut plan);

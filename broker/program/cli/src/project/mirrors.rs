@@ -73,7 +73,7 @@ pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut
             plan.add_work(async move { progress::follow(client, entry.name).await.map(drop) });
         }
     }
-    for Mirror { name, .. } in stored(client).await? {
+    for Mirror { name, .. } in client.mirrors().await? {
         let fate = context.fate_of(sql, "mirrors", &name);
         let deleted = plan.add_surplus(fate, "mirror", &name.clone(), async move {
             report::note_findings(&client.delete_mirror(&name).await?.findings);
@@ -87,7 +87,7 @@ pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut
 }
 
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
-    for Mirror { name, document, has_password, needs_password, .. } in stored(client).await? {
+    for Mirror { name, document, has_password, needs_password, .. } in client.mirrors().await? {
         if !folder.takes(DefinitionKind::Mirror, &name) {
             continue;
         }
@@ -104,14 +104,6 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         }
     }
     Ok(())
-}
-
-/// A broker of an earlier release has no route for mirrors.
-async fn stored(client: &Client) -> anyhow::Result<Vec<Mirror>> {
-    match client.mirrors().await {
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Ok(Vec::new()),
-        mirrors => Ok(mirrors?),
-    }
 }
 
 /// Reads a mirror's definition. Unless secrets are needed, an unreadable URL is replaced by the URL of `old`.

@@ -8,7 +8,7 @@ use levada_client::Client;
 use levada_model::limits::{WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_TIMEOUT_MS_DEFAULT};
 use levada_model::{CollectTree, DefinitionKind, GroupName, QueueConfig, TopicName, ordered};
 use levada_webhooks::{WebhookError, check_document};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::manifest::Entry;
 use super::new_folder::{NewFolder, variable};
@@ -135,10 +135,6 @@ fn plan_webhook<'a>(
         let mut stored = json!(request_of(old));
         stored["headers"] =
             json!(old.header_names.iter().map(|name| name.to_lowercase()).collect_tree::<BTreeSet<_>>());
-        // A node of an older release only says whether it has any.
-        if old.has_headers && old.header_names.is_empty() {
-            stored["headers"] = if has_headers { json!(names) } else { Value::Null };
-        }
         stored
     });
     let mut change = PlannedChange::between("webhook", entry.name, stored.as_ref(), &new);

@@ -39,17 +39,10 @@ impl<'a> Statements<'a> {
     }
 
     /// Plans the statements. With `waits`, it plans after the rebuild that an interrupted run has left.
-    pub(super) async fn dry_run(&mut self, assume: &Assumed, waits: bool) -> anyhow::Result<SqlPlan> {
+    pub(super) async fn dry_run(&self, assume: &Assumed, waits: bool) -> anyhow::Result<SqlPlan> {
         loop {
             let request = ApplySql { dry_run: true, assume: assume.clone(), ..self.request.clone() };
-            let plan = match self.context.client.apply_sql(&request).await {
-                // A node of version 0.2.0 does not know the field.
-                Err(error) if request.rebuild_processors && is_about(&error, "/rebuild_processors") => {
-                    self.request.rebuild_processors = false;
-                    continue;
-                }
-                plan => plan.map_err(|error| self.explain(&request, error))?,
-            };
+            let plan = self.context.client.apply_sql(&request).await.map_err(|error| self.explain(&request, error))?;
             let Some(query) = plan.rebuilding.first() else { return Ok(plan) };
             note(format!("an earlier rebuild of {query} is still running"));
             if !waits {
@@ -170,8 +163,4 @@ pub(super) async fn export(client: &Client, topics: &[Topic], folder: &mut NewFo
         }
     }
     Ok(())
-}
-
-fn is_about(error: &ClientError, pointer: &str) -> bool {
-    error.problem().is_some_and(|problem| problem.errors.iter().any(|field| field.pointer == pointer))
 }

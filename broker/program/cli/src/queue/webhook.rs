@@ -157,7 +157,7 @@ fn describe(webhook: &Webhook) -> String {
         ("timeout", format!("{} ms", webhook.timeout_ms)),
         ("body", plain(&json!(webhook.body))),
         ("steps", webhook.steps.len().to_string()),
-        ("headers", if webhook.has_headers { "set" } else { "none" }.to_owned()),
+        ("headers", if webhook.header_names.is_empty() { "none" } else { "set" }.to_owned()),
     ];
     if let Some(topic) = &webhook.reply_topic {
         let content = if webhook.reply_with_record { ", with the record" } else { "" };

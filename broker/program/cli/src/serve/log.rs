@@ -1,8 +1,6 @@
 //! The broker's log: one line on standard error for each event, also for a panic. Not here: the queue of the lines
 //! (`output`).
 
-mod aliases;
-
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal as _};
 use std::panic::{self, PanicHookInfo};
@@ -51,18 +49,12 @@ impl LogFilter {
         let invalid = |rule: String| Usage(OptionError::new("--log-level", text, rule).to_string());
         let directives = text.trim_end_matches(',').split(',').map(|directive| read_directive(directive.trim()));
         let directives = directives.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-        // A later directive replaces an earlier one. So the targets that the user has named come last.
-        let mut implied = String::new();
-        let mut named = String::new();
-        for (target, level) in directives {
-            if target.is_empty() {
-                named += &format!("{level},");
-                continue;
-            }
-            named += &format!("{}={level},", aliases::current_path(target));
-            implied.extend(aliases::moved_out_of(target).into_iter().map(|path| format!("{path}={level},")));
-        }
-        let filter = EnvFilter::try_new(format!("{RAFT}=off,{implied}{named}{PANIC}=error"));
+        let directives: Vec<_> = directives
+            .into_iter()
+            .map(|(target, level)| if target.is_empty() { level.to_owned() } else { format!("{target}={level}") })
+            .collect();
+        // A later directive replaces an earlier one.
+        let filter = EnvFilter::try_new(format!("{RAFT}=off,{},{PANIC}=error", directives.join(",")));
         filter.map(Self).map_err(|_| invalid(LEVELS.to_owned()))
     }
 }
@@ -131,12 +123,16 @@ fn check_target(target: &str) -> Result<(), String> {
         crates.map(|name| if name == "levada-cli" { "levada" } else { name }.replace('-', "_")).collect();
     let known =
         if target.starts_with("levada::") { OWN_TARGETS.to_vec() } else { crates.iter().map(String::as_str).collect() };
-    let path = aliases::current_path(target);
-    if known.iter().any(|name| aliases::is_within(&path, name)) {
+    if known.iter().any(|name| is_within(target, name)) {
         return Ok(());
     }
     let similar = closest(target, &known).unwrap_or("levada_http");
     Err(format!("there is no module {target}; expected one such as {similar}"))
+}
+
+/// Whether the path is that of the module, or of a module in it.
+fn is_within(path: &str, module: &str) -> bool {
+    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 fn log_panic(panic: &PanicHookInfo<'_>) {
@@ -192,25 +188,6 @@ mod tests {
                 let error = LogFilter::new(text).err().expect(text).0;
                 assert!(error.contains(words) && error.contains("--log-level"), "{error}");
             }
-        }
-    }
-
-    #[test]
-    fn a_filter_of_a_release_selects_the_same_events() {
-        let LogFilter(filter) = LogFilter::new(
-            "levada_engine::catalog=off,warn,levada_engine=debug,levada_server,levada_tables=info,levada_archive=off",
-        )
-        .expect("valid");
-        let text = filter.to_string();
-        let directives: Vec<_> = text.split(',').collect();
-        for wanted in [
-            "warn",
-            "levada_http=trace",
-            "levada_module_registry=debug",
-            "levada_topic_catalog=off",
-            "levada_tables=info",
-        ] {
-            assert!(directives.contains(&wanted), "{wanted} is not in {text}");
         }
     }
 

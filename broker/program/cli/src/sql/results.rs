@@ -30,7 +30,7 @@ pub(super) struct Results {
 /// A row of `EXPLAIN`.
 #[derive(Deserialize)]
 struct Stage {
-    /// The tree of relations. A broker of an earlier release sends none.
+    /// The tree of relations.
     plan: Option<String>,
     processor: String,
     /// The processor's definition; `None` for a stage that only a one-time query has.

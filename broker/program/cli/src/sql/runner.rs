@@ -291,10 +291,7 @@ impl<'t> Piece<'t> {
 
     /// Asks whether to run the statement despite the warnings of a [`strict_refusal`]. Fails if the user declines.
     async fn confirm_warnings(&self, problem: &Problem, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-        let Some(rows) = problem.members.rows else {
-            note("warning: this broker is too old to report the warnings of a statement before it changes rows");
-            return Ok(());
-        };
+        let rows = problem.members.rows.ok_or_else(|| anyhow!("{}", problem.detail))?;
         let warnings = problem.members.warning_details.iter().map(warning_line);
         let details = [self.in_one_line()].into_iter().chain(warnings).collect();
         let question = Question::new(format!("This changes {}. Continue?", counted(rows, "row")), details);
@@ -345,12 +342,10 @@ impl<'t> Piece<'t> {
     }
 }
 
-/// The problem of a request that has changed nothing because of `strict_changes`: the statement has a warning, or an
-/// older broker does not know the field.
+/// The problem of a request that has changed nothing, because its statement has a warning and `strict_changes` is set.
 fn strict_refusal(error: &anyhow::Error) -> Option<&Problem> {
     let problem = error.downcast_ref::<ClientError>()?.problem()?;
-    let is_unknown = problem.errors.iter().any(|field| field.pointer == "/strict_changes");
-    (problem.code == ErrorCode::SuspiciousChange || is_unknown).then_some(problem)
+    (problem.code == ErrorCode::SuspiciousChange).then_some(problem)
 }
 
 fn warning_line(warning: &WarningDetail) -> String {

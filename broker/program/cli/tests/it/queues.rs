@@ -182,10 +182,10 @@ async fn a_webhook_gets_its_secret_values_from_files_and_variables_and_never_pri
     assert!(shown.contains(&address) && !shown.contains("whsec_") && !shown.contains("hidden"), "{shown}");
     let changed =
         levada(&server, &format!("{set} --concurrency 3 --timeout-ms 9000 --body record --output json")).json();
-    assert_eq!((&changed["steps"][0]["filter"]["greater"], &changed["has_headers"]), (&json!(1), &json!(true)));
+    assert_eq!((&changed["steps"][0]["filter"]["greater"], changed["header_names"].is_array()), (&json!(1), true));
     let cleared = levada(&server, &format!("{set} --no-headers --steps [] --output json")).json();
-    let settings = ["steps", "has_headers", "concurrency", "timeout_ms", "body"].map(|name| &cleared[name]);
-    assert_eq!(json!(settings), json!([[], false, 3, 9000, "record"]));
+    let settings = ["steps", "header_names", "concurrency", "timeout_ms", "body"].map(|name| &cleared[name]);
+    assert_eq!(json!(settings), json!([[], null, 3, 9000, "record"]));
     levada(&server, "topic create out").ok();
     levada(&server, &format!("{set} --reply-topic out --reply-with-record")).ok();
     assert!(levada(&server, &format!("{set} --concurrency 1")).ok().contains("out, with the record"));

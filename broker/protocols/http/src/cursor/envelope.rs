@@ -140,7 +140,7 @@ impl Reader {
         std::str::from_utf8(self.bytes(length)?).ok()
     }
 
-    pub(super) fn partition(&mut self, least: &mut u64) -> Option<PartitionIndex> {
+    fn partition(&mut self, least: &mut u64) -> Option<PartitionIndex> {
         let number = least.checked_add(self.number()?).filter(|number| *number < u64::from(PARTITIONS_MAX))?;
         *least = number + 1;
         u32::try_from(number).ok().map(PartitionIndex)
@@ -198,25 +198,10 @@ impl Reader {
     }
 
     /// The partition after the last one.
-    pub(super) fn next_partition(&mut self, least: &mut u64) -> Option<PartitionIndex> {
+    fn next_partition(&mut self, least: &mut u64) -> Option<PartitionIndex> {
         let number = Some(*least).filter(|number| *number < u64::from(PARTITIONS_MAX))?;
         *least = number + 1;
         u32::try_from(number).ok().map(PartitionIndex)
-    }
-
-    /// An offset that was written as the difference to another one.
-    pub(super) fn offset_from(&mut self, before: Offset) -> Option<Offset> {
-        let difference = self.number()?;
-        let to = if difference & 1 == 0 {
-            before.0.checked_add(difference >> 1)
-        } else {
-            before.0.checked_sub((difference >> 1) + 1)
-        };
-        to.filter(|offset| *offset <= JSON_INTEGER_MAX).map(Offset)
-    }
-
-    pub(super) fn offset(&mut self) -> Option<Offset> {
-        self.number().filter(|offset| *offset <= JSON_INTEGER_MAX).map(Offset)
     }
 
     fn bytes(&mut self, count: usize) -> Option<&[u8]> {
@@ -241,7 +226,7 @@ fn runs(partitions: &[PartitionIndex]) -> impl Iterator<Item = &[PartitionIndex]
     partitions.chunk_by(|a, b| a.0 + 1 == b.0)
 }
 
-/// Tests that apply to the cursors of every version.
+/// Tests that apply to every kind of cursor.
 #[cfg(test)]
 pub(super) mod tests {
     use std::fmt::Debug;

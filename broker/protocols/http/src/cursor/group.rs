@@ -6,7 +6,6 @@
 use levada_engine::{AssignmentEpoch, GroupCursor, GroupPosition};
 use levada_model::GroupName;
 
-use super::earlier;
 use super::envelope::{Reader, Writer};
 
 const VERSION: u8 = 5;
@@ -28,10 +27,6 @@ pub(crate) fn encode_group(cursor: &GroupCursor) -> String {
 
 /// The positions of a cursor, by topic id and partition; none if the text is not a cursor of this broker.
 pub(crate) fn decode_group(text: &str) -> Option<GroupCursor> {
-    decode(text).or_else(|| earlier::decode_group(text))
-}
-
-fn decode(text: &str) -> Option<GroupCursor> {
     let mut cursor = Reader::open(text, VERSION)?;
     let group = GroupName::new(cursor.text()?).ok()?;
     let mut positions: Vec<GroupPosition> = Vec::new();

@@ -4,7 +4,6 @@
 
 use levada_engine::Positions;
 
-use super::earlier;
 use super::envelope::{Reader, Writer};
 
 const VERSION: u8 = 4;
@@ -29,21 +28,6 @@ pub(crate) fn decode_topic(text: &str) -> Option<Positions> {
 
 /// The topics of a cursor, by id; none if the text is not a cursor of this broker.
 pub(crate) fn decode_topics(text: &str) -> Option<Vec<Positions>> {
-    decode(text).or_else(|| earlier::decode_topic(text).map(|only| vec![only])).or_else(|| earlier::decode_topics(text))
-}
-
-fn encode<'a>(topics: impl IntoIterator<Item = &'a Positions>) -> String {
-    let mut cursor = Writer::new(VERSION, 64);
-    for positions in topics {
-        let (partitions, offsets): (Vec<_>, Vec<_>) = positions.next.iter().map(|(at, next)| (*at, next.0)).unzip();
-        cursor.id(positions.topic_id);
-        cursor.partitions(&partitions);
-        cursor.offsets(&offsets);
-    }
-    cursor.finish()
-}
-
-fn decode(text: &str) -> Option<Vec<Positions>> {
     let mut cursor = Reader::open(text, VERSION)?;
     let mut topics: Vec<Positions> = Vec::new();
     while !cursor.is_at_end() {
@@ -56,6 +40,17 @@ fn decode(text: &str) -> Option<Vec<Positions>> {
         topics.push(Positions { topic_id, next: partitions.into_iter().zip(offsets).collect() });
     }
     Some(topics)
+}
+
+fn encode<'a>(topics: impl IntoIterator<Item = &'a Positions>) -> String {
+    let mut cursor = Writer::new(VERSION, 64);
+    for positions in topics {
+        let (partitions, offsets): (Vec<_>, Vec<_>) = positions.next.iter().map(|(at, next)| (*at, next.0)).unzip();
+        cursor.id(positions.topic_id);
+        cursor.partitions(&partitions);
+        cursor.offsets(&offsets);
+    }
+    cursor.finish()
 }
 
 #[cfg(test)]

@@ -45,9 +45,7 @@ pub(crate) async fn apply_files(
     who: &Principal,
     request: ApplySql,
 ) -> Result<SqlPlan, ApplyError> {
-    let assumed = &request.assume;
-    let assumes_changes = if request.rebuild_processors { !assumed.has_only_processors() } else { !assumed.is_empty() };
-    if !request.dry_run && !request.announce && assumes_changes {
+    if !request.dry_run && !request.announce && !request.assume.has_only_processors() {
         let reason = "it needs dry_run or announce: make these changes first, and leave it out".to_owned();
         return Err(QueryCause::Field { field: "assume", reason }.into());
     }

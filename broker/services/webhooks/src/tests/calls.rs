@@ -180,7 +180,7 @@ fn the_secret_and_the_headers_are_kept_and_reach_no_response_log_or_backup() {
             assert!(!responses.contains(hidden) && !others.contains(hidden), "{hidden}");
         }
         assert!(!others.contains("token-in-path"));
-        assert!(!node.put(json!({"headers": {}})).await.has_headers);
+        assert!(node.put(json!({"headers": {}})).await.header_names.is_empty());
     });
 }
 

@@ -191,7 +191,7 @@ fn replies_need_their_own_address_another_existing_topic_and_the_headers_again()
             wrong_field(&node, json!({"reply_topic": "out", "url": "https://a.example/echo"})).await,
             "/headers"
         );
-        assert!(node.put(json!({"reply_topic": "out", "concurrency": 2})).await.has_headers);
+        assert!(!node.put(json!({"reply_topic": "out", "concurrency": 2})).await.header_names.is_empty());
     });
 }
 

@@ -20,8 +20,6 @@ pub enum ClientFrame {
         id: FrameId,
         /// The query.
         request: Box<SqlRequest>,
-        /// Whether the client displays only complete versions, which a live query requires.
-        versions: bool,
     },
     /// Subscribes to a query that the socket's ticket names.
     NamedQuery {
@@ -29,8 +27,6 @@ pub enum ClientFrame {
         id: FrameId,
         /// The query.
         request: Box<NamedQuery>,
-        /// Whether the client displays only complete versions, which a live query requires.
-        versions: bool,
     },
     /// Subscribes to a queue.
     Queue(FrameId, StreamQueue),

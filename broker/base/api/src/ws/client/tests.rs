@@ -72,7 +72,7 @@ fn a_subscription_with_sql_has_the_fields_of_a_request_and_no_others() {
         r#""sql":"SELECT ?","params":[1.10],"from":"earliest","idle_ms":1,"wait_ms":2,"interval_ms":3,"cursor":"c""#;
     let request = strict::from_json(format!("{{{fields}}}").as_bytes()).expect("a request");
     let frame = read(&format!(r#"{{"type":"subscribe","id":1,{fields}}}"#));
-    assert_eq!(frame, Ok(ClientFrame::Query { id: FrameId::Number(1), request: Box::new(request), versions: false }));
+    assert_eq!(frame, Ok(ClientFrame::Query { id: FrameId::Number(1), request: Box::new(request) }));
     for (members, pointer) in [
         (r#""sql":"x","topics":["t"]"#, "/topics"),
         (r#""sql":"x","params":1"#, "/params"),

@@ -23,46 +23,7 @@ const README_WORDS_MAX: usize = 1_000;
 const INTERNALS: &str = "broker/docs/internals";
 /// The folders with the pages for users.
 const USER_FOLDERS: [&str; 3] = ["broker/docs", "plugins", "openapi"];
-/// The package also installs this page as `manual/monitoring.md`, where the alerts of earlier releases expect it.
 const MONITORING: &str = "broker/docs/operate/monitoring.md";
-/// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an
-/// entry.
-const RELEASED_SECTIONS: [&str; 31] = [
-    "a-certificate-ends",
-    "a-disk-fills-up",
-    "a-disk-is-slow",
-    "a-mirror-is-behind",
-    "a-mirrored-table-has-failed",
-    "a-module-was-rolled-back",
-    "a-node-is-down",
-    "a-node-is-not-ready",
-    "a-processor-has-failed",
-    "a-queue-falls-behind",
-    "a-queue-gives-up-records",
-    "a-reader-falls-behind",
-    "a-table-is-late",
-    "a-table-lacks-values",
-    "a-webhook-fails",
-    "a-wrong-clock",
-    "an-election-was-unclean",
-    "an-upgrade-is-not-finished",
-    "connections-run-out",
-    "damaged-files",
-    "memory-or-files-run-out",
-    "no-quorum",
-    "partitions-lack-replicas",
-    "requests-fail",
-    "set-up",
-    "the-cluster-waits-for-you",
-    "the-object-store-is-damaged",
-    "the-object-store-is-taken-over",
-    "the-object-store-is-unavailable",
-    "uploads-or-backups-are-late",
-    "uploads-or-sweeps-fail",
-];
-/// The OpenAPI documents and the JavaScript clients of releases name these pages. Each links to [`WEBSOCKET`].
-const RELEASED_PAGES: [&str; 2] = ["broker/docs/formats/websocket.md", "broker/docs/internals/formats/websocket.md"];
-const WEBSOCKET: &str = "broker/docs/reference/websocket.md";
 
 #[test]
 fn every_link_and_path_of_a_page_exists() {
@@ -95,7 +56,7 @@ fn every_page_that_a_comment_cites_exists() {
 #[test]
 fn every_page_of_the_manual_is_linked_from_another_page() {
     let pages = pages();
-    let mut linked = BTreeSet::from(RELEASED_PAGES.map(|page| root().join(page)));
+    let mut linked = BTreeSet::new();
     for page in &pages {
         let files = links(&read(page)).into_iter().filter_map(|link| resolve(page, &link).0.canonicalize().ok());
         linked.extend(files.filter(|file| file != page));
@@ -119,19 +80,6 @@ fn every_alert_links_to_the_section_that_names_it() {
         assert!(alert.contains(&link), "{name} needs {link}");
     }
     assert_eq!(page.matches("`Levada").count(), alerts.len(), "the page names each alert once, and no others");
-}
-
-#[test]
-fn the_pages_and_sections_that_releases_point_to_exist() {
-    let sections = anchors(&read(&root().join(MONITORING)));
-    for section in RELEASED_SECTIONS {
-        assert!(sections.contains(section), "released alerts link to {MONITORING}#{section}; keep that heading");
-    }
-    for page in RELEASED_PAGES.map(|page| root().join(page)) {
-        let targets: Vec<_> =
-            links(&read(&page)).iter().filter_map(|link| resolve(&page, link).0.canonicalize().ok()).collect();
-        assert_eq!(targets, [root().join(WEBSOCKET)], "{} must lead to the protocol", page.display());
-    }
 }
 
 #[test]

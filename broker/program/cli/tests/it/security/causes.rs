@@ -36,7 +36,7 @@ async fn each_listener_logs_why_it_rejects_a_certificate() {
     // After the first in a second, the lines of HTTP are no warnings.
     let broker = home.start(
         "--tls-cert=ours/server.pem --tls-key=ours/server.pem --tls-client-ca=ours/ca.pem --kafka-listen=127.0.0.1:0 \
-         --log-level=info,levada_server=debug",
+         --log-level=info,levada_http=debug",
     );
     let last_week = Timestamp(SystemClock.now().0 - 7 * 24 * 60 * 60 * 1000);
     for (certificate, words) in [

@@ -16,10 +16,6 @@ use crate::routes::sql::{QueryLines, QueryOutput, QueryRequest};
 use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
 
-/// A client that applies each line at once would show half of a version.
-const NEEDS_VERSIONS: &str = "a LIVE query needs a client that shows rows only at caught_up: update levada.js, or set \
-    versions to true in your own client";
-
 /// The frames that a query sends next.
 struct LineQueue {
     id: FrameId,
@@ -48,11 +44,10 @@ pub(super) async fn serve(
     who: Principal,
     client: String,
     request: Box<QueryRequest>,
-    knows_versions: bool,
     renewals: watch::Receiver<()>,
     mut channels: Channels,
 ) {
-    let last = run(&state, &who, client, request, knows_versions, renewals, &mut channels).await;
+    let last = run(&state, &who, client, request, renewals, &mut channels).await;
     channels.end(last).await;
 }
 
@@ -62,7 +57,6 @@ async fn run(
     who: &Principal,
     client: String,
     request: Box<QueryRequest>,
-    knows_versions: bool,
     mut renewals: watch::Receiver<()>,
     channels: &mut Channels,
 ) -> Option<Vec<Outgoing>> {
@@ -78,9 +72,6 @@ async fn run(
     let mut output = loop {
         tokio::select! {
             started = &mut starting => match started {
-                Ok(lines) if lines.is_live() && !knows_versions => {
-                    return Some(queue.fail(invalid_field("/versions", NEEDS_VERSIONS)));
-                }
                 Ok(lines) => break QueryOutput::new(lines, channels.throttle.clone()),
                 Err(problem) => return Some(queue.fail(problem)),
             },

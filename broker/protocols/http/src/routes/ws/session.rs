@@ -364,11 +364,11 @@ impl Session {
             }
             ClientFrame::Authenticate(authenticate) => return self.authenticate(authenticate).await,
             ClientFrame::Subscribe(subscribe) => return self.subscribe(*subscribe),
-            ClientFrame::Query { id, request, versions } => {
-                return self.query(id, QueryRequest::Own(*request), versions);
+            ClientFrame::Query { id, request } => {
+                return self.query(id, QueryRequest::Own(*request));
             }
-            ClientFrame::NamedQuery { id, request, versions } => {
-                return self.query(id, QueryRequest::Named(*request), versions);
+            ClientFrame::NamedQuery { id, request } => {
+                return self.query(id, QueryRequest::Named(*request));
             }
             ClientFrame::Queue(id, subscribe) => {
                 let channels = self.open_channels(id)?;
@@ -405,7 +405,7 @@ impl Session {
         Ok(())
     }
 
-    fn query(&mut self, id: FrameId, request: QueryRequest, knows_versions: bool) -> Result<(), Box<BadFrame>> {
+    fn query(&mut self, id: FrameId, request: QueryRequest) -> Result<(), Box<BadFrame>> {
         let channels = self.open_channels(id)?;
         self.socket.note_query();
         self.tasks.spawn(query::serve(
@@ -413,7 +413,6 @@ impl Session {
             self.who.clone(),
             self.client.to_string(),
             Box::new(request),
-            knows_versions,
             self.login.renewals(),
             channels,
         ));

@@ -54,7 +54,7 @@ async fn a_page_follows_a_query_as_long_as_its_user_may() {
     produce(&node, "t", json!([{ "value": { "n": 1 } }, { "value": { "n": 2 } }])).await;
     an_event_stream_continues_at_its_last_id(&node).await;
     rows_need_credit(&node).await;
-    a_live_query_needs_a_client_that_knows_versions(&node).await;
+    a_live_query_sends_versions_over_events_and_sockets(&node).await;
     a_ticket_only_queries_its_topics(&node).await;
     a_quota_pauses_a_query(&node).await;
     a_query_ends_with_the_access_also_while_it_waits(&node).await;
@@ -102,7 +102,7 @@ async fn rows_need_credit(node: &Secured) {
     client.until("unsubscribed").await;
 }
 
-async fn a_live_query_needs_a_client_that_knows_versions(node: &Secured) {
+async fn a_live_query_sends_versions_over_events_and_sockets(node: &Secured) {
     let sql = "LIVE SELECT n FROM t ORDER BY n DESC LIMIT 2";
     let mut events = node.events(node.request(Method::GET, &path(sql))).await;
     assert_eq!(until(&mut events, "columns").await.0["live"], true);
@@ -111,9 +111,6 @@ async fn a_live_query_needs_a_client_that_knows_versions(node: &Secured) {
 
     let mut client = open(node, &node.user("versions").await).await;
     subscribe(&mut client, sql).await;
-    let refusal = client.expect("error").await.to_string();
-    assert!(refusal.contains("update levada.js"), "{refusal}");
-    client.send(json!({ "type": "subscribe", "id": "s", "sql": sql, "versions": true })).await;
     client.credit(2).await;
     assert_eq!(types(&frames_until(&mut client, "caught_up").await), ["columns", "row", "row", "caught_up"]);
 

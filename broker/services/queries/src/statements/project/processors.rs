@@ -121,9 +121,6 @@ impl Comparison<'_> {
     /// The processors of the request that exist, with their new documents. Their comparison reports an invalid
     /// document.
     fn changed_processors(&self) -> Vec<NamedSpec> {
-        if !self.request.rebuild_processors {
-            return Vec::new();
-        }
         let specs = self.request.assume.processors.iter().filter_map(|(name, text)| {
             let name = ProcessorName::new(name).ok()?;
             let old = self.real.image.processors.get(&name)?;
