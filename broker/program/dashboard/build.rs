@@ -20,7 +20,8 @@ const MANUAL_FOLDERS: [&str; 6] = [
     "plugins/docs",
 ];
 /// The pages of the manual outside those folders.
-const MANUAL_READMES: [&str; 4] = [MANUAL_INDEX, "README.md", "plugins/README.md", "openapi/clients/README.md"];
+const OTHER_PAGES: [&str; 5] =
+    [MANUAL_INDEX, "README.md", "CHANGELOG.md", "plugins/README.md", "openapi/clients/README.md"];
 
 #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
 fn main() {
@@ -64,7 +65,7 @@ fn build(folder: &str, out: &Path, lack: &str) -> Vec<(String, PathBuf)> {
 fn list_manual() -> Vec<String> {
     // Adding or removing a page changes the index. Watching the folders would run npm after every edit of a page.
     println!("cargo::rerun-if-changed={ROOT}/{MANUAL_INDEX}");
-    let mut paths = MANUAL_READMES.map(String::from).to_vec();
+    let mut paths = OTHER_PAGES.map(String::from).to_vec();
     for folder in MANUAL_FOLDERS {
         for entry in fs::read_dir(in_repository(folder)).expect("the repository has the manual") {
             let file = entry.expect("the manual is readable");

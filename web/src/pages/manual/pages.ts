@@ -7,7 +7,7 @@ export const INDEX = 'broker/docs/README.md';
 
 /** The files that the build script of `broker/program/dashboard` embeds. */
 const EMBEDDED =
-  /^((broker\/docs\/(start|concepts|use|operate|reference)|plugins\/docs)\/[\w-]+\.(md|svg)|(broker\/docs\/|plugins\/|openapi\/clients\/)?README\.md)$/;
+  /^((broker\/docs\/(start|concepts|use|operate|reference)|plugins\/docs)\/[\w-]+\.(md|svg)|(broker\/docs\/|plugins\/|openapi\/clients\/)?README\.md|CHANGELOG\.md)$/;
 
 /** Where the broker serves a page or a diagram, if it has that file. */
 export function fileUrl(path: string): string | undefined {

@@ -503,7 +503,7 @@ static KEYS: [ConfigKey; 34] = [
         name: WireFormat::SETTING,
         rule: "\"confluent\" or \"legacy\"",
         effect: "whether JSON keys from the REST Proxy API, and data with the Avro schema \"bytes\", are serialised \
-                 as Confluent does it. The default is \"legacy\" for a topic that was created below feature level 15",
+                 as Confluent does it. The default is \"legacy\" for a topic from the first three releases",
         loss: None,
         default: || json!("confluent"),
         check: |v| one_of(v, WireFormat::NAMES),
