@@ -36,12 +36,11 @@ pub struct SchemaImage {
     /// The digest of its language, its normal form and its references.
     pub digest: ModuleDigest,
     pub guid: SchemaGuid,
-    /// Whether it is a JSON Schema or Protobuf that was stored with feature level 15. Only then does a JSON Schema keep
-    /// its other rules if one cannot be checked, and do message indexes count no type that the text hides.
+    /// Whether it is a JSON Schema or Protobuf that was stored from feature level 15 on. Only then do message indexes
+    /// count no type that the text hides.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revised: bool,
-    /// Whether this is a JSON Schema that was stored from feature level 16 on. Only then are `unevaluatedProperties`
-    /// and `unevaluatedItems` rules.
+    /// Without it, a node of 0.4.0 would ignore `unevaluatedProperties` and `unevaluatedItems` in a JSON Schema.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_unevaluated: bool,
 }

@@ -60,7 +60,6 @@ const BROKER_NAMES: [(&str, &str); 14] = [
 pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
     let text =
         text.ok_or_else(|| Failure::new(ErrorCode::INVALID_CONFIG, format!("the value of {name} is null")))?.trim();
-    // A text stays one where that is valid, so that nodes of an older version accept it too.
     let key = ConfigKey::all().iter().find(|key| key.name == name && !key.takes_text());
     let typed = match key.map(ConfigKey::default_value) {
         Some(Value::Bool(_)) => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),

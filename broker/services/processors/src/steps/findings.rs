@@ -405,8 +405,7 @@ impl Finding {
     }
 }
 
-/// The one of five general codes that stands for `code` where the cause is not shown; none for advice. Nodes below
-/// feature level 18 read only these five.
+/// The one of five general codes that stands for `code` where the cause is not shown; none for advice.
 pub(crate) fn summary_code(code: WarningCode) -> Option<WarningCode> {
     match (code, code.consequence()) {
         (_, Consequence::Advice) => None,

@@ -142,6 +142,12 @@ async fn continue_the_processors(server: &Server) {
     server.pipe(&["sql"], sales).ok();
     let visits = [0, 1_500, 2_999, 3_000].map(|number| format!("{{\"visitor\":\"{number:04}{}\"}}\n", "x".repeat(996)));
     server.pipe(&["produce", "visits"], visits.concat()).ok();
+    for result in ["largest", "running"] {
+        let printed = server.pipe(&["sql"], format!("SELECT * FROM {result}"));
+        assert!(printed.err.contains("an early release has planned its query"), "{printed:?}");
+        let accept = async || server.pipe(&["sql"], format!("ACCEPT WARNINGS OF {result}")).code == Some(0);
+        Wait::patient().until("the warning is accepted", accept).await;
+    }
     for (query, expected) in [
         ("ROWKEY FROM paid ORDER BY 1", "A D"),
         ("ROWKEY FROM unpaid ORDER BY 1", "B C"),

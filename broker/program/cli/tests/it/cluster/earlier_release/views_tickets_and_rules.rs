@@ -22,7 +22,7 @@ async fn the_cluster_opens_with_all_its_data_and_continues() {
     continue_the_cut_log(server).await;
     continue_the_processors(server).await;
     continue_the_replies(server, &mut endpoint).await;
-    keep_the_verdicts(server);
+    check_new_values(server);
 }
 
 async fn write_with_the_ticket(server: &Server, ticket: &str) {
@@ -63,10 +63,11 @@ async fn continue_the_replies(server: &Server, endpoint: &mut Endpoint) {
     wait_for_rows(server, "ROWKEY, status FROM places", "p-1,200 p-2,200").await;
 }
 
-fn keep_the_verdicts(server: &Server) {
-    let with_surplus = r#"{"name":"bo","age":40}"#;
+fn check_new_values(server: &Server) {
     for (topic, good, bad, cause) in [
-        ("accounts", with_surplus, r#"{"name":"admin"}"#, "does not match"),
+        ("accounts", r#"{"name":"bo"}"#, r#"{"name":"admin"}"#, "does not match"),
+        // That release ignored `unevaluatedProperties`.
+        ("accounts", r#"{"name":"bo"}"#, r#"{"name":"bo","age":40}"#, "no such property"),
         ("contacts", r#"{"email":"bo@shop.test","host":"a b"}"#, r#"{"email":"bo"}"#, "is not a"),
         ("contacts", r#"{"note":"Zoë"}"#, r#"{"note":"R2"}"#, "does not match"),
         ("screened", r#"{"customer":"ana","amount":11}"#, r#"{"customer":"ana","amount":9}"#, "thresholds rejects"),
@@ -77,14 +78,4 @@ fn keep_the_verdicts(server: &Server) {
     }
     let error = command(server, r#"topic alter screened --config validator.config={"rules":{"ana":{}}}"#).failed(1);
     assert!(error.contains("at /rules/ana"), "{error}");
-
-    // Only a new version checks `unevaluatedProperties`.
-    let closed = json!({
-        "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "properties": {"name": {"type": "string"}},
-        "unevaluatedProperties": false,
-    });
-    server.pipe(&["schema", "register", "accounts-value", "-", "--type=JSON"], closed.to_string()).ok();
-    let error = server.pipe(&["produce", "accounts"], with_surplus).failed(1);
-    assert!(error.contains("no such property"), "{error}");
 }
