@@ -9,7 +9,6 @@
 
   const WARNING_TITLES: Record<string, string> = {
     'auth-off': 'Authentication is off',
-    'behind-proxy': 'Behind a proxy',
   };
   const FLAG = /(--[\w=-]+)/;
   const ENDS_SOON_MS = 5 * 60_000;

@@ -9,14 +9,12 @@ const MARKUP = '<img src=x onerror=alert(1)>';
 
 test('the first token turns the login on, and works as far as its grants go', async ({ page, broker }) => {
   await broker.createTopic('telemetry.roof');
-  await broker.request('GET', '/v1/topics', undefined, { 'X-Forwarded-For': '192.0.2.1' });
   const dialog = page.getByRole('dialog');
   const produce = (token: string) =>
     broker.request('POST', '/v1/topics/telemetry.roof/records', { records: numbered(1) }, bearer(token));
 
   await page.goto('/ui/audit');
   await expect(page.getByText('No entries yet')).toBeVisible();
-  await expect(page.getByRole('note', { name: 'Behind a proxy' })).toContainText('--auth=on');
   const user = new KeyboardUser(page);
   await user.open('Tokens', 'page');
   await expect(page.getByRole('heading', { name: 'Tokens' })).toBeVisible();
@@ -37,6 +35,7 @@ test('the first token turns the login on, and works as far as its grants go', as
 
   await shown.getByRole('button', { name: 'Add a grant' }).click();
   await dialog.getByLabel('Subject').fill('group:devices');
+  await dialog.getByLabel('Match').selectOption('prefix');
   await dialog.getByLabel('Prefix').fill('telemetry.');
   await page.keyboard.press('Enter');
   await expect(dialog).toBeHidden();
@@ -74,9 +73,10 @@ test.describe('with a login', () => {
       await dialog.getByLabel('Work').selectOption(work);
       if (work === 'single') {
         await dialog.getByLabel('delete').check();
-        await dialog.getByLabel('Match').selectOption('literal');
         await dialog.getByLabel('Name', { exact: true }).fill('orders');
         await expectAccessible(page);
+      } else if (work !== 'monitor' && work !== 'admin') {
+        await dialog.getByLabel('Match').selectOption('prefix');
       }
       const sentence = (await dialog.getByRole('status').innerText()).trim();
       await dialog.getByRole('button', { name: 'Add grant' }).click();
@@ -153,6 +153,7 @@ test.describe('with a login', () => {
     await produce('logs.a');
 
     await page.getByRole('link', { name: 'Limit storage' }).click();
+    await dialog.getByLabel('Match').selectOption('prefix');
     await dialog.getByLabel('Prefix').fill('logs.');
     await dialog.getByLabel('Maximum size').fill('1 KiB');
     await page.keyboard.press('Enter');

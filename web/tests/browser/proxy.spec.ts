@@ -49,6 +49,9 @@ const test = base.extend<{ proxyUrl: string; startNginx: (configuration: string)
   },
 });
 
+// The manual's configuration marks each request as forwarded, which would need a login.
+test.use({ serve: '--auth=off' });
+
 test('with the configuration of the manual, sockets and event streams work', async ({
   page,
   broker,

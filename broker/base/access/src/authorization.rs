@@ -56,8 +56,8 @@ impl AccessImage {
         checked.map_err(|cause| Denied::new(who, operation, resource, cause))
     }
 
-    /// Checks the credential of a client that has one, on a broker that needs no login. So the deletion of the last
-    /// principal, which turns the login off, still ends its connections. The maker of a ticket may be anonymous.
+    /// Checks the credential of a client that has one, on a broker that needs no login. The maker of a ticket may be
+    /// anonymous.
     ///
     /// # Errors
     /// When not.

@@ -40,6 +40,8 @@ pub enum AccessChange {
     RememberLogin(Subject, Arc<LastLogin>),
     /// Removes the last logins that were seen at this time or earlier.
     ForgetLogins(Timestamp),
+    /// Records that authentication has been enabled, so that it stays enabled without any principal.
+    RequireLogin,
 }
 
 /// Why a change is not possible.
@@ -130,6 +132,7 @@ impl AccessImage {
             AccessChange::ForgetLogins(until) => {
                 Arc::make_mut(&mut self.last_logins).retain(|_, last| last.seen_at > *until);
             }
+            AccessChange::RequireLogin => Arc::make_mut(&mut self.settings).requires_login = true,
             AccessChange::InitTicketKey(key) => {
                 Arc::make_mut(&mut self.settings).ticket_key.get_or_insert_with(|| key.clone());
             }

@@ -5,8 +5,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use levada_model::limits::TRANSACTIONAL_ID_CHARS_MAX;
-use levada_model::{CollectTree, DefinitionKind, Operation, ProjectMember, Resource, ResourceKind, TopicName};
+use levada_model::{
+    CollectTree, DefinitionKind, Operation, ProjectMember, Resource, ResourceKind, TopicName, dead_letter,
+};
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 
 /// Allows operations on the resources of one kind that match a name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,6 +47,20 @@ pub enum Preset {
     Monitor,
     /// Everything, also with the cluster and its principals.
     Admin,
+}
+
+/// Why a [`Preset`] has no grants for a name or a prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum PresetError {
+    /// A preset for the whole cluster has a name or a prefix.
+    #[error("this preset is for the whole cluster: expected no name, and no prefix or the empty prefix")]
+    NamedCluster {
+        /// The field that must be absent.
+        field: &'static str,
+    },
+    /// Both fields are set, or neither is.
+    #[error("expected either name, for exactly one name, or prefix; the empty prefix matches all names")]
+    NotOneSelector,
 }
 
 impl Grant {
@@ -113,14 +130,82 @@ impl Preset {
     /// Returns the preset's grants for the names that begin with `prefix`. The grants of [`Monitor`](Self::Monitor) and
     /// [`Admin`](Self::Admin) do not depend on the prefix.
     pub fn grants(self, prefix: &str) -> Vec<Grant> {
-        use ResourceKind::{Group, Module, Processor, Topic, TransactionalId};
-        let (kinds, prefix, operations): (&[_], _, &[_]) = match self {
-            Self::Produce => (&[Topic, TransactionalId], prefix, &[Operation::Write]),
-            Self::Consume => (&[Topic, Group, Module], prefix, &[Operation::Read]),
-            Self::Develop => (&[Topic, Group, TransactionalId, Module, Processor], prefix, &Operation::ALL),
-            Self::Monitor => (&ResourceKind::ALL, "", &[Operation::Describe]),
-            Self::Admin => (&ResourceKind::ALL, "", &Operation::ALL),
-        };
+        let (kinds, operations) = self.permissions();
+        let prefix = if self.is_for_cluster() { "" } else { prefix };
         kinds.iter().map(|kind| Grant::new(*kind, Pattern::Prefix, prefix, operations)).collect()
+    }
+
+    /// Returns the preset's grants for exactly this name, such as `orders`. They cover no other topic, except that a
+    /// writer may use the dead-letter topics of that name.
+    ///
+    /// Each client needs a consumer group or a transactional id of its own, so clients may also use those that begin
+    /// with `orders.` or `orders-`.
+    pub fn exact_grants(self, name: &str) -> Vec<Grant> {
+        use ResourceKind::{Group, Topic, TransactionalId};
+        let (suffixes, of_clients): (&[_], &[_]) = match self {
+            Self::Produce => (&[dead_letter::SUFFIX], &[(TransactionalId, Operation::Write)]),
+            Self::Consume => (&[], &[(Group, Operation::Read)]),
+            Self::Develop => (
+                &[dead_letter::SUFFIX, dead_letter::STATE_SUFFIX],
+                &[(Group, Operation::Read), (TransactionalId, Operation::Write)],
+            ),
+            Self::Monitor | Self::Admin => return self.grants(""),
+        };
+        let (kinds, operations) = self.permissions();
+        let mut grants: Vec<_> =
+            kinds.iter().map(|kind| Grant::new(*kind, Pattern::Literal, name, operations)).collect();
+        if !name.ends_with(dead_letter::SUFFIX) {
+            // A topic whose name is too long for a suffix has no such dead letters.
+            let topics = suffixes.iter().flat_map(|suffix| TopicName::new(&format!("{name}{suffix}")));
+            grants.extend(topics.map(|topic| Grant::new(Topic, Pattern::Literal, topic.as_str(), operations)));
+        }
+        for (kind, operation) in of_clients {
+            let prefixes = ['.', '-'].map(|separator| format!("{name}{separator}"));
+            grants.extend(prefixes.map(|prefix| Grant::new(*kind, Pattern::Prefix, &prefix, &[*operation])));
+        }
+        grants
+    }
+
+    /// Whether the preset covers the whole cluster, and so takes no name.
+    fn is_for_cluster(self) -> bool {
+        matches!(self, Self::Monitor | Self::Admin)
+    }
+
+    fn permissions(self) -> (&'static [ResourceKind], &'static [Operation]) {
+        use ResourceKind::{Group, Module, Processor, Topic, TransactionalId};
+        match self {
+            Self::Produce => (&[Topic, TransactionalId], &[Operation::Write]),
+            Self::Consume => (&[Topic, Group, Module], &[Operation::Read]),
+            Self::Develop => (&[Topic, Group, TransactionalId, Module, Processor], &Operation::ALL),
+            Self::Monitor => (&ResourceKind::ALL, &[Operation::Describe]),
+            Self::Admin => (&ResourceKind::ALL, &Operation::ALL),
+        }
+    }
+
+    /// Returns the grants for the fields `name` and `prefix` of a request or a project file.
+    ///
+    /// # Errors
+    /// When the fields do not suit the preset.
+    pub fn grants_for(self, name: Option<&str>, prefix: Option<&str>) -> Result<Vec<Grant>, PresetError> {
+        match (name, prefix) {
+            (Some(_), _) if self.is_for_cluster() => Err(PresetError::NamedCluster { field: "name" }),
+            (None, Some(prefix)) if self.is_for_cluster() && !prefix.is_empty() => {
+                Err(PresetError::NamedCluster { field: "prefix" })
+            }
+            (None, None) if self.is_for_cluster() => Ok(self.grants("")),
+            (None, Some(prefix)) => Ok(self.grants(prefix)),
+            (Some(name), None) => Ok(self.exact_grants(name)),
+            (None, None) | (Some(_), Some(_)) => Err(PresetError::NotOneSelector),
+        }
+    }
+}
+
+impl PresetError {
+    /// The JSON pointer of the wrong field, relative to the preset.
+    pub fn pointer(self) -> String {
+        match self {
+            Self::NamedCluster { field } => format!("/{field}"),
+            Self::NotOneSelector => String::new(),
+        }
     }
 }

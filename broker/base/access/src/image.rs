@@ -46,6 +46,9 @@ pub struct AccessSettings {
     pub storage_quotas: BTreeMap<String, u64>,
     /// The key that signs tickets. It is created with the first ticket.
     pub ticket_key: Option<TicketKey>,
+    /// Whether authentication has ever been enabled. Nothing resets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_login: bool,
 }
 
 impl AccessImage {
@@ -64,9 +67,14 @@ impl AccessImage {
         }
     }
 
-    /// Whether a principal, a grant or a quota of principals is stored. From then on every client has to log in.
+    /// Whether a principal, a grant or a quota of principals is stored.
     pub fn has_principals(&self) -> bool {
         !self.subjects.is_empty()
+    }
+
+    /// Whether authentication has been enabled, by a principal or by the options of a node.
+    pub fn requires_login(&self) -> bool {
+        self.settings.requires_login || self.has_principals()
     }
 
     /// All grants that count for a principal, each with the subject that has it.

@@ -27,7 +27,7 @@ pub use authentication::{ExternalIdentity, JwtVerifier, KeyFetch, LoginError};
 pub use change::{AccessChange, AccessRefusal};
 pub use credential::{Credential, OriginalToken, Secret, SecretKind, Token, Verifier};
 pub use first_admins::FirstAdmins;
-pub use grant::{Grant, Pattern, Preset};
+pub use grant::{Grant, Pattern, Preset, PresetError};
 pub use image::{AccessImage, AccessSettings, SubjectImage};
 pub use join_secrets::{JoinSecrets, Prover};
 pub use jwt::{JwtAlgorithm, JwtIssuer, JwtRules, UserClaims};

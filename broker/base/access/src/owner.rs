@@ -77,7 +77,7 @@ impl AccessImage {
         let is_local = Subject::new(who.as_str()).is_ok_and(|name| name.kind() == SubjectKind::Local);
         match self.subject(who.as_str()) {
             Some(row) if row.disabled => Err(OwnerAbsence::Disabled),
-            None if is_local && self.has_principals() => Err(OwnerAbsence::Deleted),
+            None if is_local && self.requires_login() => Err(OwnerAbsence::Deleted),
             None if *who == Principal::broker() => Err(OwnerAbsence::Broker),
             _ => Ok(Owner(who.clone())),
         }

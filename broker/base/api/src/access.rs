@@ -132,8 +132,14 @@ pub struct PresetGrant {
     pub to: String,
     /// The preset to grant.
     pub preset: PresetWord,
-    /// The prefix of the resource names; empty for all names. `monitor` and `admin` require the empty prefix.
-    pub prefix: String,
+    /// The exact name of the resources, such as `orders`. The preset then covers no other topic, except that `produce`
+    /// and `develop` include its dead-letter topics. Clients may also use the consumer groups or transactional ids that
+    /// begin with `orders.` or `orders-`. Set either `name` or `prefix`; `monitor` and `admin` need neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The prefix of the resource names; empty for all names. `shop` covers both `shop.orders` and `shopping`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
 }
 
 /// Grants to add or revoke. The change is atomic.

@@ -22,7 +22,8 @@ impl fmt::Debug for SecretText {
 /// How clients authenticate with this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginInfo {
-    /// Whether requests need a credential.
+    /// Whether requests need a credential. Requests that a proxy forwards always do, unless the node runs with
+    /// `--auth=off`.
     pub required: bool,
     /// Whether users can log in with single sign-on (SSO), at `/v1/session/oidc`.
     pub oidc: bool,
@@ -45,10 +46,8 @@ pub struct LoginWarning {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LoginWarningCode {
-    /// The node listens on a network with authentication disabled.
+    /// The node listens on a network or has a public name, and authentication is disabled.
     AuthOff,
-    /// Authentication is disabled, and a proxy appears to forward requests to the node.
-    BehindProxy,
     /// Credentials cross the network without encryption.
     NoTls,
 }

@@ -186,7 +186,11 @@ impl Image {
     /// webhooks, waiting audit entries, the rebalance and the secrets of inlets and mirrors.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
-        let settings = AccessSettings { storage_quotas: self.access.settings.storage_quotas.clone(), ticket_key: None };
+        let settings = AccessSettings {
+            storage_quotas: self.access.settings.storage_quotas.clone(),
+            ticket_key: None,
+            requires_login: self.access.settings.requires_login,
+        };
         let subjects = self.access.subjects.clone();
         let access = AccessImage { subjects, settings: Arc::new(settings), ..AccessImage::default() };
         let mut image = Self {

@@ -4,6 +4,7 @@
 //! A command has the format of the previous release unless it [needs the upgrade](Command::needs_upgrade), so that
 //! the nodes of that release can read it.
 
+use levada_access::AccessChange;
 use levada_model::FEATURE_LEVEL;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -77,6 +78,7 @@ impl Command {
         match self {
             Self::All(commands) => commands.iter().any(Self::needs_upgrade),
             Self::Audited { command, .. } | Self::Spread(command) => command.needs_upgrade(),
+            Self::ChangeAccess(changes) => changes.contains(&AccessChange::RequireLogin),
             Self::ResetPositions { with, .. } => with.as_deref().is_some_and(Self::needs_upgrade),
             _ => false,
         }

@@ -13,12 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use levada_access::{AccessImage, Credential, JwtVerifier, SecretKind, Subject, Token};
+use levada_access::{AccessChange, AccessImage, Credential, JwtVerifier, SecretKind, Subject, Token};
 use levada_membership::Metadata;
+use levada_metadata::Command;
 use levada_model::{Clock, CredentialId, Denied, Operation, Principal, Resource, Timestamp};
 use levada_threads::{WatchedValue, boxed};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 pub use login::Presented;
 pub use logins::Logins;
@@ -28,13 +29,15 @@ pub use tally::{Tally, TallyKind};
 
 /// A smaller jump of the clock repeats no checks. A stream that gets no records then ends this much after its login.
 const CLOCK_JUMP_MS_MIN: i64 = 100;
+/// The pause after a command that the cluster could not store.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// When clients have to log in. Once a principal is stored, they always have to.
+/// When clients have to log in. While a principal is stored, they always have to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LoginMode {
-    /// A login is required only once a principal is stored.
+    /// A login is required once a principal has been stored, or a node of the cluster has run with [`On`](Self::On).
     #[default]
-    WithPrincipals,
+    Auto,
     /// A login is always required.
     On,
     /// A login is never required. No principal can be stored while this node runs, and it does not start with one.
@@ -142,6 +145,21 @@ impl Access {
     /// Whether clients have to log in now.
     pub fn needs_login(&self) -> bool {
         self.needs_login_in(&self.metadata.image().access)
+    }
+
+    /// Stores that authentication is enabled, as soon as it is and the cluster can store that. Other nodes, restarts
+    /// with other options and restored backups then require it too.
+    #[boxed]
+    pub async fn store_login_requirement(self: Arc<Self>) {
+        while self.metadata.wait_until(|| self.needs_login() && self.metadata.image().nodes.is_upgraded()).await {
+            if self.image().settings.requires_login {
+                return;
+            }
+            if self.metadata.propose(Command::ChangeAccess(vec![AccessChange::RequireLogin])).await.is_ok() {
+                return;
+            }
+            sleep_until(Instant::now() + RETRY_PAUSE).await;
+        }
     }
 
     /// Whether a principal is stored. Until then each principal has all permissions or none, and a node may be too old
@@ -256,6 +274,10 @@ impl Access {
     }
 
     fn needs_login_in(&self, image: &AccessImage) -> bool {
-        self.mode == LoginMode::On || image.has_principals()
+        match self.mode {
+            LoginMode::Auto => image.requires_login(),
+            LoginMode::On => true,
+            LoginMode::Off => image.has_principals(),
+        }
     }
 }

@@ -52,7 +52,7 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
     vec![match command {
         Command::ChangeAccess(changes) => {
             let effective = changes.iter().filter(|change| !revokes_nothing(change, &image.access));
-            return effective.map(|change| access_action(change, &image.access)).collect();
+            return effective.filter_map(|change| access_action(change, &image.access)).collect();
         }
         Command::CreateTopic { name, .. } => ("create topic", name.to_string()),
         // Without the values: the config of a module may be large, or confidential.
@@ -190,8 +190,8 @@ fn revokes_nothing(change: &AccessChange, access: &AccessImage) -> bool {
     !stored.any(|own| own.has_resources_of(grant) && !own.operations.is_disjoint(&grant.operations))
 }
 
-fn access_action(change: &AccessChange, access: &AccessImage) -> (&'static str, String) {
-    match change {
+fn access_action(change: &AccessChange, access: &AccessImage) -> Option<(&'static str, String)> {
+    Some(match change {
         AccessChange::PutPrincipal { name, groups, disabled } => {
             let groups = groups.as_ref().map(|groups| groups.iter().map(|group| group.as_str()).collect::<Vec<_>>());
             let groups = groups.map(|groups| format!(", in [{}]", groups.join(", "))).unwrap_or_default();
@@ -221,7 +221,9 @@ fn access_action(change: &AccessChange, access: &AccessImage) -> (&'static str, 
         AccessChange::RememberLogin(name, _) => ("remember groups", name.to_string()),
         AccessChange::ForgetLogins(until) => ("forget groups", until.to_iso()),
         AccessChange::InitTicketKey(_) => ("create ticket key", String::new()),
-    }
+        // It only records what another change or an option has already done.
+        AccessChange::RequireLogin => return None,
+    })
 }
 
 fn credential_action(

@@ -74,12 +74,10 @@ async fn manage(command: AccessCommand, client: &Client, printer: &mut Printer) 
         AccessCommand::Whoami | AccessCommand::Ticket(_) | AccessCommand::Audit(_) => unreachable!("`run` has them"),
     }
     // The command is done, also if this request fails.
-    match client.login_info().await.map(|info| (needed_login, info.required)) {
-        Ok((false, true)) => note(
+    if !needed_login && client.login_info().await.is_ok_and(|info| info.required) {
+        note(
             "this has enabled authentication: every client needs a token, and `levada login-link` opens the dashboard",
-        ),
-        Ok((true, false)) => note("warning: nothing is stored about any principal, so authentication is disabled"),
-        _ => {}
+        );
     }
     Ok(())
 }

@@ -43,12 +43,13 @@ pub(crate) enum LogFormat {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Auth {
-    /// Only if the broker listens on a non-loopback address, has a stored principal, or is configured for SSO or JWTs.
+    /// As soon as the broker has a non-loopback address, a public name, a principal, SSO or JWTs, and from then on. Also
+    /// for every request that a proxy forwards.
     #[default]
     Auto,
-    /// Always, even on loopback. Use this behind a proxy.
+    /// Always, even on loopback.
     On,
-    /// Never. Anyone who can connect may read, write and delete all data. Not allowed once a principal is stored.
+    /// Never. Anyone who can connect may read, write and delete all data. Not allowed while a principal is stored.
     Off,
 }
 

@@ -203,7 +203,7 @@ impl ServeConfig {
             memory_bytes: self.memory_bytes.0,
             shutdown_timeout: self.shutdown_timeout_ms.into(),
             auth: match self.auth {
-                Auth::Auto => LoginMode::WithPrincipals,
+                Auth::Auto => LoginMode::Auto,
                 Auth::On => LoginMode::On,
                 Auth::Off => LoginMode::Off,
             },

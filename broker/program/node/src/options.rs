@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_access::{Subject, Token};
 use levada_engine::{ClusterOptions, GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Watermarks};
-use levada_http::{OptionError, ServerOptions};
+use levada_http::{OptionError, ServerOptions, is_loopback_host};
 use levada_model::MemoryBudget;
 use levada_model::limits::{
     JSON_INTEGER_MAX, PARTITIONS_MAX, PROCESSORS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS,
@@ -39,8 +39,8 @@ pub struct NodeOptions {
     pub memory_bytes: usize,
     /// How long a shutdown waits for running requests.
     pub shutdown_timeout: Duration,
-    /// When clients have to log in. With the default, they also have to if a listener is beyond loopback, or if the
-    /// options name an issuer.
+    /// When clients have to log in. With the default, they also have to if other machines can reach the node, or if
+    /// the options name an issuer.
     pub auth: LoginMode,
     /// The JWTs that authenticate a client; `None` accepts no JWT.
     pub jwt: Option<JwtSettings>,
@@ -152,9 +152,18 @@ impl NodeOptions {
             && kafka.is_ok_and(|all| all.iter().all(|listener| listener.listen.ip().to_canonical().is_loopback()))
     }
 
+    /// Whether other machines can connect, either directly or by a name that leads to a listener on loopback.
+    pub fn is_public(&self) -> bool {
+        let kafka = self.kafka.endpoints().unwrap_or_default();
+        let for_kafka = kafka.iter().filter_map(|listener| Some(listener.advertise.as_ref()?.host.as_str()));
+        let for_nodes = self.advertise.iter().filter_map(|address| Some(address.rsplit_once(':')?.0));
+        !self.is_local() || self.server.has_public_name() || !for_kafka.chain(for_nodes).all(is_loopback_host)
+    }
+
+    /// The mode that `auth` stands for with these options.
     pub(crate) fn login_mode(&self) -> LoginMode {
         match self.auth {
-            LoginMode::WithPrincipals if !self.is_local() || self.issuer_flag().is_some() => LoginMode::On,
+            LoginMode::Auto if self.is_public() || self.issuer_flag().is_some() => LoginMode::On,
             mode => mode,
         }
     }
@@ -310,11 +319,32 @@ mod tests {
             let mut kafka = NodeOptions::default();
             http.server.listen = address.parse().expect("an address");
             kafka.kafka.listen = Some(format!("127.0.0.1:0,second={address}"));
-            let auto = if local.contains(&address) { LoginMode::WithPrincipals } else { LoginMode::On };
+            let auto = if local.contains(&address) { LoginMode::Auto } else { LoginMode::On };
             for options in [http, kafka] {
-                let modes = [LoginMode::WithPrincipals, LoginMode::On, LoginMode::Off]
+                let modes = [LoginMode::Auto, LoginMode::On, LoginMode::Off]
                     .map(|auth| NodeOptions { auth, ..options.clone() }.login_mode());
                 assert_eq!(modes, [auto, LoginMode::On, LoginMode::Off], "{address}");
+            }
+        }
+    }
+
+    #[test]
+    fn any_public_name_turns_the_login_on_unless_it_is_off() {
+        let names: [fn(&mut NodeOptions, &str); 4] = [
+            |options, host| options.server.public_url = Some(format!("https://{host}")),
+            |options, host| options.server.allowed_hosts = vec!["localhost".to_owned(), host.to_owned()],
+            |options, host| options.kafka.advertise = Some(format!("{host}:9092")),
+            |options, host| options.advertise = Some(format!("{host}:8080")),
+        ];
+        let local = ["localhost", "LocalHost", "127.0.0.2", "[::1]"];
+        for host in local.into_iter().chain(["levada.example", "localhost.example", "192.0.2.1", "[2001:db8::1]"]) {
+            for (index, name) in names.iter().enumerate() {
+                let mut options = NodeOptions::default();
+                options.kafka.listen = Some("127.0.0.1:0".to_owned());
+                name(&mut options, host);
+                let auto = if local.contains(&host) { LoginMode::Auto } else { LoginMode::On };
+                assert_eq!(options.login_mode(), auto, "{host} in option {index}");
+                assert_eq!(NodeOptions { auth: LoginMode::Off, ..options }.login_mode(), LoginMode::Off);
             }
         }
     }

@@ -248,7 +248,11 @@ impl Client {
         let url = self.url().to_owned();
         match TlsError::find(&error) {
             // With TLS 1.3 a server rejects the client's certificate only after the client has connected.
-            Some(reason) if error.is_connect() || reason == TlsError::Rejected => ClientError::Tls { url, reason },
+            Some(reason)
+                if error.is_connect() || matches!(reason, TlsError::Rejected(_) | TlsError::CertificateRequired) =>
+            {
+                ClientError::Tls { url, reason }
+            }
             Some(_) => self.broken("a message of TLS is invalid"),
             None if error.is_connect() => ClientError::Unreachable { url, detail: root_cause(&error) },
             None => self.broken(&root_cause(&error)),

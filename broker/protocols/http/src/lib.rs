@@ -37,5 +37,5 @@ mod state;
 
 pub use backend::Backend;
 pub use login::KeysUrl;
-pub use options::{ClusterSecret, OidcOptions, OptionError, ServerOptions, WebFiles};
+pub use options::{ClusterSecret, OidcOptions, OptionError, ServerOptions, WebFiles, is_loopback_host};
 pub use server::{Server, StartError};

@@ -13,26 +13,30 @@ pub(crate) use oidc::{Oidc, OidcAttempt, encode as url_encode};
 pub use provider::KeysUrl;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use http::uri::Authority;
-use http::{HeaderMap, HeaderName, header};
+use http::{HeaderMap, header};
 use levada_api::{LoginWarning, LoginWarningCode};
-use levada_engine::Engine;
+use levada_engine::{Engine, LoginMode};
 use levada_model::RequestSource;
 
-use crate::options::{OptionError, ServerOptions, is_loopback_host};
+use crate::options::{OptionError, ServerOptions};
 
-/// The headers that proxies add to a request.
-const PROXY_HEADERS: [HeaderName; 4] =
-    [header::FORWARDED, header::VIA, HeaderName::from_static("x-forwarded-for"), HeaderName::from_static("x-real-ip")];
+/// The headers that proxies and tunnels add to a request, besides those that begin with `x-forwarded-`.
+const PROXY_HEADERS: [&str; 8] = [
+    "forwarded",
+    "via",
+    "x-real-ip",
+    "x-client-ip",
+    "true-client-ip",
+    "cf-connecting-ip",
+    "x-envoy-external-address",
+    "x-original-forwarded-for",
+];
 
-const AUTH_OFF: &str = "this broker listens on a network without authentication, so everyone who can connect may read and delete all \
-                        data; start it without --auth=off";
-const BEHIND_PROXY: &str = "this broker does not require authentication and seems to be behind a proxy, so everyone \
-                            who reaches the proxy may read and delete all data; start it with --auth=on";
+const AUTH_OFF: &str = "other machines can reach this broker without authentication, so everyone who can connect may read and \
+                        delete all data; start it without --auth=off";
 const NO_TLS: &str = "this connection has no TLS, so others on the network can read tokens and records; start the broker with \
                       --tls-cert and --tls-key, or behind a proxy with --public-url https://…";
 
@@ -44,10 +48,8 @@ pub(crate) struct Site {
     pub(crate) public_origin: Option<String>,
     /// Single sign-on (SSO).
     pub(crate) oidc: Option<Oidc>,
-    /// Whether its options have the name of another machine.
-    has_foreign_name: bool,
-    /// Whether it was found to be behind a proxy while it had no login.
-    has_proxy: AtomicBool,
+    /// Whether its options have a name by which other machines reach it.
+    pub(crate) has_public_name: bool,
 }
 
 /// Extracts what is known of a client that may not have logged in. The routes of sessions and inlets have it.
@@ -64,43 +66,30 @@ pub(crate) struct Origin(pub(crate) String);
 
 /// Whether a proxy says that it passes on the request of another machine.
 pub(crate) fn is_from_proxy(headers: &HeaderMap) -> bool {
-    headers.keys().any(|name| PROXY_HEADERS.contains(name))
+    headers.keys().any(|name| name.as_str().starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name.as_str()))
+}
+
+/// Whether a request with these headers must be authenticated. A proxy makes every client look local, so only
+/// `--auth=off` lets a forwarded request pass without a credential.
+pub(crate) fn needs_login(engine: &Engine, headers: &HeaderMap) -> bool {
+    engine.needs_login() || (engine.access().mode() != LoginMode::Off && is_from_proxy(headers))
 }
 
 impl Site {
     /// # Errors
     /// When an option of the login is invalid.
     pub(crate) fn new(options: &ServerOptions) -> Result<Self, OptionError> {
-        let public_origin = options.public_origin()?;
-        let public_host = public_origin.as_deref().and_then(|origin| Some(origin.split_once("://")?.1));
-        let mut names = options.allowed_hosts.iter().map(String::as_str).chain(public_host);
-        let has_foreign_name =
-            names.any(|name| Authority::try_from(name).is_ok_and(|name| !is_loopback_host(name.host())));
-        let oidc = options.oidc.clone().map(Oidc::new).transpose()?;
         Ok(Self {
             is_local: options.is_local(),
-            public_origin,
-            oidc,
-            has_foreign_name,
-            has_proxy: AtomicBool::new(false),
+            public_origin: options.public_origin()?,
+            oidc: options.oidc.clone().map(Oidc::new).transpose()?,
+            has_public_name: options.has_public_name(),
         })
     }
 
     /// Whether the client's URL has https.
     pub(crate) fn is_secure(&self, is_tls: bool) -> bool {
         is_tls || self.public_origin.as_ref().is_some_and(|origin| origin.starts_with("https:"))
-    }
-
-    /// Warns once if a request to a server without a login seems to come through a proxy, which makes every client look
-    /// local.
-    pub(crate) fn watch_for_proxy(&self, headers: &HeaderMap) {
-        if self.is_local
-            && !self.has_proxy.load(Ordering::Relaxed)
-            && (self.has_foreign_name || is_from_proxy(headers))
-            && !self.has_proxy.swap(true, Ordering::Relaxed)
-        {
-            tracing::warn!("{BEHIND_PROXY}");
-        }
     }
 }
 
@@ -116,10 +105,7 @@ impl Visitor {
     /// What the operator should change.
     pub(crate) fn warning(&self, engine: &Engine) -> Option<LoginWarning> {
         let (code, detail) = match (engine.needs_login(), self.site.is_local) {
-            (false, false) => (LoginWarningCode::AuthOff, AUTH_OFF),
-            (false, true) if self.site.has_proxy.load(Ordering::Relaxed) => {
-                (LoginWarningCode::BehindProxy, BEHIND_PROXY)
-            }
+            (false, is_local) if !is_local || self.site.has_public_name => (LoginWarningCode::AuthOff, AUTH_OFF),
             (true, false) if !self.is_secure => (LoginWarningCode::NoTls, NO_TLS),
             _ => return None,
         };

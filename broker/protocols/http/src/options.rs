@@ -228,6 +228,13 @@ impl ServerOptions {
         self.listen.ip().to_canonical().is_loopback()
     }
 
+    /// Whether `public_url` or `allowed_hosts` has a name by which other machines reach the server.
+    pub fn has_public_name(&self) -> bool {
+        let of_url = self.public_url.iter().filter_map(|url| Url::parse(url).ok()?.host_str().map(is_loopback_host));
+        let allowed = self.allowed_hosts.iter().filter_map(|name| Authority::try_from(name.as_str()).ok());
+        of_url.chain(allowed.map(|name| is_loopback_host(name.host()))).any(|is_loopback| !is_loopback)
+    }
+
     /// `public_url` as browsers write an origin, without a slash at its end.
     ///
     /// # Errors
@@ -291,7 +298,7 @@ pub(crate) fn is_safe_url(url: &Url) -> bool {
 }
 
 /// Whether the host of a URL is this machine.
-pub(crate) fn is_loopback_host(host: &str) -> bool {
+pub fn is_loopback_host(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

@@ -77,7 +77,6 @@ impl Server {
         let listener =
             listen(options.listen).map_err(|source| StartError::Listen { address: options.listen, source })?;
         let address = listener.local_addr().map_err(|source| StartError::Listen { address: options.listen, source })?;
-        let warning = gate.warn_of_public_name();
         let service = HttpService::new(router(state.clone(), options.dashboard), gate, state.clone());
         let (phase, phase_changes) = watch::channel(Phase::Serving);
         let permits = Arc::new(Permits::new(connections_max, state.metrics().connections().clone()));
@@ -92,7 +91,6 @@ impl Server {
         let accepting = tokio::spawn(acceptor.run(listener));
         let mut tasks = JoinSet::new();
         tasks.spawn(take_samples(state.clone()));
-        tasks.spawn(warning);
         Ok(Self { address, state, phase, permits, peers, accepting, tasks })
     }
 

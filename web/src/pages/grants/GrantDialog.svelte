@@ -15,7 +15,7 @@
   import FormDialog from '../../components/FormDialog.svelte';
   import { session } from '../../state/session.svelte';
   import Operations from './Operations.svelte';
-  import { PRESETS, type Preset } from './presets';
+  import { companionsOf, PRESETS, type Preset } from './presets';
 
   let {
     subject = '',
@@ -35,7 +35,7 @@
   let preset = $state<Preset | 'single'>('produce');
   let resource = $state<ResourceKind>('topic');
   let operations = $state<Operation[]>(['read']);
-  let pattern = $state<Rule['pattern']>('prefix');
+  let pattern = $state<Rule['pattern']>('literal');
   let name = $state('');
 
   const allowed = $derived(preset === 'single' ? { resources: [resource], operations } : PRESETS[preset]);
@@ -43,15 +43,18 @@
   const rule: Rule = $derived({
     ...allowed,
     to: to.trim(),
-    pattern: preset === 'single' && hasName ? pattern : 'prefix',
+    pattern: hasName ? pattern : 'prefix',
     name: hasName ? name : '',
   });
+
+  const isExact = $derived(rule.pattern === 'literal');
+  const companions = $derived(preset !== 'single' && isExact && name ? companionsOf(preset, rule) : []);
 
   async function add() {
     const body =
       preset === 'single'
         ? { grants: grantsOf(rule) }
-        : { presets: [{ to: rule.to, preset, prefix: rule.name }] };
+        : { presets: [{ to: rule.to, preset, ...(isExact ? { name } : { prefix: rule.name }) }] };
     await unwrap(api.POST('/v1/grants', { body }));
     session.check();
     onchange();
@@ -76,33 +79,37 @@
   </Field>
   {#if preset === 'single'}
     <Operations offered={OPERATIONS} bind:selected={operations} />
-    <div class="pair">
-      <Field label="Resource">
-        <select bind:value={resource}>
-          {#each Object.entries(RESOURCE_NOUNS) as [value, noun] (value)}<option {value}>
-              {noun}
-            </option>{/each}
-        </select>
-      </Field>
-      {#if hasName}
-        <Field label="Match">
-          <select bind:value={pattern}>
-            <option value="prefix">the start of the name</option>
-            <option value="literal">the whole name</option>
-          </select>
-        </Field>
-      {/if}
-    </div>
+    <Field label="Resource">
+      <select bind:value={resource}>
+        {#each Object.entries(RESOURCE_NOUNS) as [value, noun] (value)}<option {value}>{noun}</option>{/each}
+      </select>
+    </Field>
   {/if}
   {#if hasName}
-    {const whole = $derived(rule.pattern === 'literal')}
-    <Field label={whole ? 'Name' : 'Prefix'} hint={whole ? undefined : 'An empty prefix matches all names'}>
-      <input required={whole} autocomplete="off" autocapitalize="off" spellcheck="false" bind:value={name} />
-    </Field>
+    <div class="pair">
+      <Field label="Match">
+        <select bind:value={pattern}>
+          <option value="literal">the whole name</option>
+          <option value="prefix">the start of the name</option>
+        </select>
+      </Field>
+      <Field label={isExact ? 'Name' : 'Prefix'} hint={isExact ? undefined : 'Leave it empty for all names'}>
+        <input
+          required={isExact}
+          autocomplete="off"
+          autocapitalize="off"
+          spellcheck="false"
+          bind:value={name}
+        />
+      </Field>
+    </div>
   {/if}
   <p role="status">
     {#if rule.operations.length > 0}<b>{rule.to || 'The subject'}</b> <GrantSentence {rule} />
     {:else}Select an operation.{/if}
+    {#each companions as companion (JSON.stringify(companion))}
+      <br />and <GrantSentence rule={companion} />
+    {/each}
   </p>
 </FormDialog>
 

@@ -4,6 +4,7 @@ mod authorization;
 mod changes;
 mod credentials;
 mod jwts;
+mod presets;
 mod quotas;
 mod trust;
 

@@ -9,6 +9,8 @@ use crate::{Header, InletName, NameError, Record, Timestamp, TopicName};
 
 /// The dead letters of topic `NAME` are in the topic `NAME.dead-letter`.
 pub const SUFFIX: &str = ".dead-letter";
+/// The dead letters with the state or the results of processor `NAME` are in the topic `NAME.state.dead-letter`.
+pub const STATE_SUFFIX: &str = ".state.dead-letter";
 
 /// Header: why the record could not be processed.
 pub const ERROR: &str = "error";

@@ -6,7 +6,7 @@ use std::time::Duration;
 use levada_access::{LoginError, ScramKeys, ScramMechanism};
 use levada_model::{Principal, RequestSource};
 
-use super::{Access, Meter, Presented, RecentLogin};
+use super::{Access, LoginMode, Meter, Presented, RecentLogin};
 
 /// The steps of a login, which need no permission. Each is the method of [`Access`] with the same name.
 #[derive(Clone, Copy)]
@@ -15,6 +15,11 @@ pub struct Logins<'a>(&'a Access);
 impl<'a> Logins<'a> {
     pub fn new(access: &'a Access) -> Self {
         Self(access)
+    }
+
+    /// When clients have to log in at this node.
+    pub fn mode(self) -> LoginMode {
+        self.0.mode
     }
 
     pub fn accepts_jwts(self) -> bool {

@@ -77,7 +77,7 @@ impl Engine {
     }
 
     /// Applies all changes or none, and returns an image that has them. The first principal turns the login on at every
-    /// node.
+    /// node, and it stays on after the last one is deleted.
     ///
     /// # Errors
     /// When the principal may not alter the cluster, a change is not possible, or a node is not ready for logins.
@@ -132,15 +132,24 @@ impl Engine {
     pub(super) async fn propose_access(
         &self,
         who: &Principal,
-        changes: Vec<AccessChange>,
+        mut changes: Vec<AccessChange>,
     ) -> Result<Arc<AccessImage>, AccessError> {
         self.parts.context.metadata.catch_up().await?;
         let image = self.access_control().image();
-        if !image.has_principals() && changes.iter().any(AccessChange::stores_subject) {
+        let stores_subject = changes.iter().any(AccessChange::stores_subject);
+        if !image.has_principals() && stores_subject {
             // Securing the cluster cannot be undone, so a change that would be refused must not do it.
             image.with_changes(&changes)?;
             self.check_no_node_is_open().await?;
             self.require_node_keys(who).await?;
+        }
+        if !image.settings.requires_login && (image.has_principals() || stores_subject) {
+            let nodes = &self.parts.context.metadata.image().nodes;
+            match nodes.require_upgrade("how to keep authentication enabled without a principal") {
+                Ok(()) => changes.push(AccessChange::RequireLogin),
+                Err(older) if !image.with_changes(&changes)?.has_principals() => return Err(older.into()),
+                Err(_) => {}
+            }
         }
         Ok(self.propose_and_spread(who, Command::ChangeAccess(changes)).await?.access.clone())
     }

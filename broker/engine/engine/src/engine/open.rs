@@ -379,6 +379,7 @@ impl Parts {
         ));
         context.spawn(maintenance::follow_hangs(self.topics.clone()));
         context.spawn(self.audit.clone().run());
+        context.spawn(context.access.clone().store_login_requirement());
         context.spawn(context.access.clone().store_logins());
         context.spawn(context.access.clone().expire_logins());
         context.spawn(self.module_changes.clone().roll_back_trials());

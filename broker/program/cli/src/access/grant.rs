@@ -10,9 +10,13 @@ use super::{explain, explain_missing_token, subject};
 use crate::failure::Usage;
 use crate::output::{Printer, one_line, plain, table};
 
+/// The name of a preset that ends in one of these is visibly a prefix.
+const SEPARATORS: [char; 3] = ['.', '_', '-'];
+
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:
+  levada grant partner consume orders
   levada grant sensor produce telemetry.
   levada grant group:analysts consume
   levada grant ada admin
@@ -20,7 +24,7 @@ use crate::output::{Printer, one_line, plain, table};
   levada grant billing read --group billing- --prefix
   levada grant list billing
 
-For the names that begin with PREFIX:
+For exactly the name RESOURCE, or for the names that begin with it if it ends in . _ or -, or has --prefix:
   produce  write to topics, and use transactional ids
   consume  read topics, be a member of consumer groups, use modules
   develop  everything with topics, consumer groups, transactional ids, modules and processors
@@ -51,8 +55,9 @@ pub(crate) struct GrantArgs {
     /// operations instead: `describe`, `read`, `write`, `create`, `alter`, `delete`.
     #[arg(value_parser = permission)]
     permission: Permission,
-    /// For `produce`, `consume` and `develop`: the prefix of the resource names. [default: all names]
-    #[arg(value_name = "PREFIX", conflicts_with = "resource")]
+    /// For `produce`, `consume` and `develop`: the exact name of the resources, or their prefix if it ends in `.`, `_` or
+    /// `-`. [default: all names]
+    #[arg(value_name = "RESOURCE", conflicts_with = "resource")]
     start: Option<String>,
     /// Apply the operations to this topic.
     #[arg(long, group = "resource", value_name = "NAME")]
@@ -73,7 +78,7 @@ pub(crate) struct GrantArgs {
     #[arg(long, group = "resource")]
     cluster: bool,
     /// Treat the resource's name as a prefix.
-    #[arg(long, requires = "resource")]
+    #[arg(long)]
     prefix: bool,
 }
 
@@ -101,7 +106,8 @@ pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Pr
         added.grants.iter().find(|grant| grant.resource == ResourceWord::Topic && !grant.name.is_empty())
         && client.topics().await.is_ok_and(|topics| !topics.iter().any(|topic| matches(grant, &topic.name)))
     {
-        let hint = "`levada topic list` shows the topics, and `levada revoke` takes a mistyped grant back";
+        let hint = "`levada topic list` shows the topics, --prefix covers longer names too, and `levada revoke` takes a \
+                    mistyped grant back";
         explain(printer, format!("the grant matches no topic yet; {hint}"));
     }
     Ok(())
@@ -109,7 +115,12 @@ pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Pr
 
 /// Revokes grants. Fails if nothing was removed, so that the user does not believe that a permission is gone.
 pub(super) async fn revoke(args: &GrantArgs, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let removed = client.revoke_grants(&args.request()?).await?;
+    let mut request = args.request()?;
+    // `revoke partner consume orders` must not leave `orders` readable through the same preset with that prefix.
+    if let [exact @ PresetGrant { name: Some(_), .. }] = &request.presets[..] {
+        request.presets.push(PresetGrant { name: None, prefix: exact.name.clone(), ..exact.clone() });
+    }
+    let removed = client.revoke_grants(&request).await?;
     let name = &args.name;
     if removed.grants.is_empty() {
         bail!("{name} has no such grant; name the same resource or prefix as `levada grant list {name}` shows");
@@ -132,11 +143,13 @@ impl GrantArgs {
         let mut request = ChangeGrants::default();
         let rule = match (&self.permission, self.resource()) {
             (Permission::Preset(PresetWord::Monitor | PresetWord::Admin), None) if self.start.is_some() => {
-                "monitor and admin are for the whole cluster; leave out the prefix, or use develop"
+                "monitor and admin are for the whole cluster; leave out the resource, or use develop"
             }
             (Permission::Preset(preset), None) => {
-                let prefix = self.start.clone().unwrap_or_default();
-                request.presets.push(PresetGrant { to, preset: *preset, prefix });
+                let start = self.start.clone().unwrap_or_default();
+                let is_prefix = self.prefix || start.is_empty() || start.ends_with(SEPARATORS);
+                let (name, prefix) = if is_prefix { (None, Some(start)) } else { (Some(start), None) };
+                request.presets.push(PresetGrant { to, preset: *preset, name, prefix });
                 return Ok(request);
             }
             (Permission::Operations(operations), Some((resource, name))) => {

@@ -98,7 +98,7 @@ pub(super) async fn run(command: TokenCommand, client: &Client, printer: &mut Pr
                 let name = &created.principal;
                 explain(
                     printer,
-                    format!("{name} has no grant yet; give it one, e.g. `levada grant {name} produce PREFIX`"),
+                    format!("{name} has no grant yet; give it one, e.g. `levada grant {name} produce TOPIC`"),
                 );
             }
         }

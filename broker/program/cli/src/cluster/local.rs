@@ -118,6 +118,7 @@ impl LocalCommand {
             Auth::Auto => {
                 let files = [&config.jwt_keys, &config.tls_client_ca, &config.admin_token_file];
                 !is_local
+                    || config.options().is_public()
                     || files.iter().any(|file| file.is_some())
                     || config.oidc_issuer.is_some()
                     || config.admin_group.is_some()

@@ -114,16 +114,16 @@ fn to_stored(Grant { resource, pattern, name, operations, .. }: &Grant) -> serde
 }
 
 fn grants_of_preset(entry: &Entry<'_>) -> anyhow::Result<Vec<Grant>> {
-    let PresetGrant { to, preset, prefix } = entry.parse()?;
+    let PresetGrant { to, preset, name, prefix } = entry.parse()?;
     let preset = match preset {
         PresetWord::Produce => Preset::Produce,
         PresetWord::Consume => Preset::Consume,
         PresetWord::Develop => Preset::Develop,
-        _ if !prefix.is_empty() => return Err(entry.error("/prefix", "this preset needs the empty prefix")),
         PresetWord::Monitor => Preset::Monitor,
         PresetWord::Admin => Preset::Admin,
     };
-    let grants = preset.grants(&prefix).into_iter().map(|grant| {
+    let grants = preset.grants_for(name.as_deref(), prefix.as_deref());
+    let grants = grants.map_err(|error| entry.error(&error.pointer(), error))?.into_iter().map(|grant| {
         let mut members = json!(grant);
         members["to"] = json!(to);
         from_value(members)

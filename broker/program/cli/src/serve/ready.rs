@@ -33,16 +33,15 @@ pub(super) fn announce(node: &Node, scheme: &str, config: &ServeConfig, printer:
         }
     }
     let engine = node.engine().filter(|engine| engine.needs_login());
-    if !config.options().is_local() {
-        if engine.is_none() {
-            note(
-                "warning: without authentication (--auth=off), everyone who can connect may read, write and delete all data",
-            );
-        } else if scheme == "http" {
-            note(
-                "warning: without TLS, others on the network can read tokens and records; add --tls-cert or --tls=self-signed",
-            );
-        }
+    let options = config.options();
+    if engine.is_none() && options.is_public() {
+        note(
+            "warning: without authentication (--auth=off), everyone who can connect may read, write and delete all data",
+        );
+    } else if !options.is_local() && scheme == "http" {
+        note(
+            "warning: without TLS, others on the network can read tokens and records; add --tls-cert or --tls=self-signed",
+        );
     }
     if let Some(engine) = engine {
         let local = local_url(scheme, node.address());
@@ -98,7 +97,7 @@ On this machine:
   export LEVADA_URL={} {variable}={}
   levada login-link                   # a new link to the dashboard
   levada token create NAME            # a token for a program
-  levada grant NAME produce PREFIX    # what that program may do
+  levada grant NAME produce TOPIC     # what that program may do
 ",
         shell_word(url),
         shell_word(&path.to_string_lossy()),

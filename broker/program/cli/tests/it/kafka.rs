@@ -108,7 +108,7 @@ fn the_answer_to_shrinking_a_topic_says_that_kafka_producers_keep_its_partitions
 #[tokio::test]
 async fn the_listener_is_off_by_default_and_its_options_are_checked() {
     assert_eq!(Broker::start(&[]).ready.get("kafka_address"), None);
-    let broker = Broker::start(&[LISTEN, "--kafka-advertise=kafka.example:7"]);
+    let broker = Broker::start(&[LISTEN, "--kafka-advertise=kafka.example:7", "--auth=off"]);
     assert_eq!(broker.client().await.call(&metadata::Request::default()).await.brokers[0].host, "kafka.example");
     let taken = format!("--kafka-listen={}", broker.address());
     let dir = format!("--data-dir={}", broker.dir.path().join("other").display());
@@ -127,6 +127,7 @@ async fn each_listener_gives_its_own_address_and_the_flags_of_the_disk_reach_the
     let broker = Broker::start(&[
         "--kafka-listen=127.0.0.1:0,inside=127.0.0.1:0",
         "--kafka-advertise=outer.example:7,inside=inner.example:8",
+        "--auth=off",
         "--disk-min-free-bytes=9000000000000000",
     ]);
     let inside = serde_json::from_value(broker.ready["kafka_listeners"]["inside"].clone()).expect("an address");

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method, header};
+use http::{HeaderValue, Method, header};
 use levada_access::{ExternalIdentity, LoginError};
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{CountedConnection, Engine, Meter, Permit, PermitPool, Presented, RecentLogin};
@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use super::head_rules::{Destination, Exemptions, HeadRules};
 use super::streams::{OpenStream, Streams};
-use crate::login::{Cookie, Sent, Site, Visitor};
+use crate::login::{Cookie, Sent, Site, Visitor, is_from_proxy, needs_login};
 use crate::metrics::RecentSeries;
 use crate::openapi::is_open_operation;
 use crate::options::{OptionError, ServerOptions};
@@ -132,18 +132,6 @@ impl Gate {
         })
     }
 
-    /// Waits for the engine. Then warns if the options name another machine, through which all could reach a broker
-    /// without a login.
-    pub(crate) fn warn_of_public_name(&self) -> impl Future<Output = ()> + use<> {
-        let state = self.state.clone();
-        let site = Arc::clone(&self.site);
-        async move {
-            if !state.opened_backend().await.engine.needs_login() {
-                site.watch_for_proxy(&HeaderMap::new());
-            }
-        }
-    }
-
     /// Whether a page of any origin may read the response: its request has a ticket, or is the preflight of one that
     /// may have one. A browser never adds a ticket by itself, so a page that has one has got it from its own server.
     pub(super) fn is_for_any_page(&self, parts: &Parts) -> bool {
@@ -180,22 +168,20 @@ impl Gate {
         }
         let engine = self.state.engine();
         // Until the engine is open nothing is served, and a client must get 503 whatever its `Host` is.
-        let needs_login = engine.as_ref().ok().is_none_or(|engine| engine.needs_login());
+        let any_host = engine.as_ref().ok().is_none_or(|engine| engine.needs_login());
         let is_open = self.is_open(parts);
         let sent = if is_open { None } else { Sent::find(&parts.headers, &parts.uri) };
         let has_ticket = sent.as_ref().is_some_and(Sent::is_ticket);
         let any_source = self.is_for_inlet_with_secret(parts);
-        let exemptions = Exemptions { any_host: needs_login, any_origin: has_ticket, any_source };
+        let exemptions = Exemptions { any_host, any_origin: has_ticket, any_source };
         self.head_rules.check(parts, &client.destination, exemptions)?;
-        // A proxy whose host is not allowed reaches only such inlets.
-        if !needs_login && (!any_source || self.head_rules.refused_host(parts, &client.destination)?.is_none()) {
-            self.site.watch_for_proxy(&parts.headers);
-        }
         // A node that starts has only the metrics of its listeners.
-        let is_early_scrape = engine.is_err() && self.starts_open() && parts.uri.path() == "/metrics" && !has_ticket;
+        let is_early_scrape =
+            engine.is_err() && parts.uri.path() == "/metrics" && self.starts_open(parts) && !has_ticket;
         if !is_open && !is_early_scrape {
             let engine = engine?;
-            let (who, meter) = self.log_in(engine, parts, sent, client, id, needs_login || has_ticket)?;
+            let is_strict = has_ticket || needs_login(engine, &parts.headers);
+            let (who, meter) = self.log_in(engine, parts, sent, client, id, is_strict)?;
             if has_ticket && !matches!(parts.method, Method::GET | Method::HEAD) {
                 if who.subject().is_none() || !is_post_of_page(parts) {
                     let detail = "a ticket only reads its own topics, with GET, and runs the queries and writes that it names; use a token";
@@ -224,9 +210,12 @@ impl Gate {
         Ok(())
     }
 
-    /// Whether a node that is not ready seems to need no login. Only its open engine knows.
-    fn starts_open(&self) -> bool {
-        self.state.engine_for_peers().get().map_or(self.site.is_local, |engine| !engine.needs_login())
+    /// Whether a node that is not ready seems to need no login for this request. Only its open engine knows.
+    fn starts_open(&self, parts: &Parts) -> bool {
+        match self.state.engine_for_peers().get() {
+            Some(engine) => !needs_login(engine, &parts.headers),
+            None => self.site.is_local && !self.site.has_public_name && !is_from_proxy(&parts.headers),
+        }
     }
 
     fn is_for_inlet_with_secret(&self, parts: &Parts) -> bool {
@@ -264,6 +253,11 @@ impl Gate {
             Some(Err(problem)) => {
                 self.state.metrics().login_failed();
                 Err(problem)
+            }
+            None if !engine.needs_login() => {
+                let detail = "authentication is required for a request that a proxy has forwarded: send the header Authorization: \
+                              Bearer TOKEN, or start the broker with --auth=off to serve everyone who reaches the proxy";
+                Err(Problem::new(ErrorCode::Unauthenticated, detail))
             }
             None => {
                 let detail = "authentication is required: send the header Authorization: Bearer TOKEN; a token in the URL does not count";

@@ -135,7 +135,7 @@ impl HeadRules {
     ///
     /// # Errors
     /// When the header is invalid.
-    pub(super) fn refused_host(&self, parts: &Parts, local: &Destination) -> Result<Option<Authority>, Problem> {
+    fn refused_host(&self, parts: &Parts, local: &Destination) -> Result<Option<Authority>, Problem> {
         Ok(match self.named_host(parts, local)? {
             Some(host) if !host.is_allowed => Some(host.into_owned().authority),
             _ => parts.uri.authority().filter(|name| !self.allows_host(name, local.address)).cloned(),
@@ -166,7 +166,10 @@ impl HeadRules {
         let mut others =
             headers.get_all(header::ORIGIN).iter().filter(|origin| self.public_origin.as_ref() != Some(*origin));
         others.any(|origin| host.is_none_or(|host| !is_same_origin(origin, host)))
-            || headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "cross-site")
+            || headers.get(SEC_FETCH_SITE).is_some_and(|site| {
+                // An image has no `Origin`, and `same-site` includes the other ports of this host.
+                site == "cross-site" || (site == "same-site" && !headers.contains_key(header::ORIGIN))
+            })
     }
 
     fn named_host<'a>(&self, parts: &Parts, local: &'a Destination) -> Result<Option<Cow<'a, NamedHost>>, Problem> {
@@ -271,9 +274,15 @@ fn parse_authority(host: &HeaderValue) -> Result<Authority, Problem> {
         .ok_or_else(|| Problem::new(ErrorCode::InvalidRequest, "the Host header is not a host with an optional port"))
 }
 
-/// Through a WebSocket a page could write and read, whatever the method that opens it.
+/// Whether a request cannot write. Through a WebSocket a page could write and read, whatever the method that opens it,
+/// and an inlet also stores the query of a `GET`.
 fn only_reads(parts: &Parts) -> bool {
-    matches!(parts.method, Method::GET | Method::HEAD | Method::OPTIONS) && !parts.headers.contains_key(header::UPGRADE)
+    let may_write = match parts.method {
+        Method::GET | Method::HEAD => split_inlet_path(parts.uri.path()).is_some(),
+        Method::OPTIONS => false,
+        _ => true,
+    };
+    !may_write && !parts.headers.contains_key(header::UPGRADE)
 }
 
 /// What the operator of the server, or the author of the page, can do.

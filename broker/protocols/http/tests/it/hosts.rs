@@ -18,7 +18,11 @@ async fn unknown_host_names_on_loopback_are_rejected() {
 
 #[tokio::test]
 async fn allowed_hosts_get_a_response() {
-    let harness = Harness::start(|options| options.server.allowed_hosts = vec!["broker.example.org".to_owned()]).await;
+    let harness = Harness::start(|options| {
+        options.auth = levada_node::LoginMode::Off;
+        options.server.allowed_hosts = vec!["broker.example.org".to_owned()];
+    });
+    let harness = harness.await;
     let request = harness.request(Method::GET, "/v1/topics").header("host", "broker.example.org:8080");
     harness.send(request).await.expect(200);
 }

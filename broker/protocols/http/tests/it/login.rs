@@ -183,22 +183,45 @@ async fn warning(broker: &Harness, headers: &[(&str, &str)]) -> Value {
 }
 
 #[tokio::test]
-async fn a_proxy_without_a_login_and_a_network_without_a_login_or_tls_get_warnings() {
-    let mut log = crate::log::Log::record();
-    let broker = Harness::start(|_| {}).await;
-    assert_eq!(warning(&broker, &[]).await, Value::Null);
-    for _ in 0..2 {
-        get_with(&broker, "/v1/topics", &[("x-forwarded-for", "192.0.2.1")]).await.expect(200);
+async fn a_forwarded_request_needs_a_credential_unless_authentication_is_off() {
+    let auto = Harness::start(|_| {}).await;
+    let off = Harness::start(|options| options.auth = levada_node::LoginMode::Off).await;
+    let operator = format!("Bearer {}", auto.node.operator_token().expose());
+    for name in ["forwarded", "via", "x-forwarded-for", "X-Forwarded-Host", "x-real-ip", "cf-connecting-ip"] {
+        let forwarded = (name, "192.0.2.1");
+        for path in ["/v1/topics", "/metrics", "/subjects", "/v1/ws"] {
+            let problem = get_with(&auto, path, &[forwarded]).await.expect(401).json();
+            assert!(problem.to_string().contains("--auth=off"), "{problem}");
+        }
+        get_with(&auto, "/v1/topics", &[forwarded, ("authorization", "Bearer wrong")]).await.expect(401);
+        get_with(&auto, "/v1/topics", &[forwarded, ("authorization", &operator)]).await.expect(200);
+        get_with(&auto, "/readyz", &[forwarded]).await.expect(200);
+        get_with(&off, "/v1/topics", &[forwarded]).await.expect(200);
+        for (broker, is_required) in [(&auto, true), (&off, false)] {
+            assert_eq!(get_with(broker, "/v1/login", &[forwarded]).await.expect(200).json()["required"], is_required);
+        }
     }
-    assert_eq!(warning(&broker, &[]).await, "behind-proxy");
-    assert_eq!(log.text_so_far().matches("start it with --auth=on").count(), 1);
-    let named = Harness::start(|options| options.server.allowed_hosts = vec!["broker.example.org".to_owned()]).await;
-    assert_eq!(warning(&named, &[]).await, "behind-proxy");
+    get_with(&auto, "/v1/topics", &[]).await.expect(200);
+}
+
+#[tokio::test]
+async fn a_public_name_turns_the_login_on_and_an_open_or_unencrypted_broker_gets_a_warning() {
+    assert_eq!(warning(&Harness::start(|_| {}).await, &[]).await, Value::Null);
+    for (auth, status, expected) in
+        [(levada_node::LoginMode::Auto, 401, Value::Null), (levada_node::LoginMode::Off, 200, json!("auth-off"))]
+    {
+        let named = Harness::start(|options| {
+            (options.auth, options.server.public_url) = (auth, Some("https://broker.example.org".to_owned()));
+        });
+        let named = named.await;
+        get_with(&named, "/v1/topics", &[]).await.expect(status);
+        assert_eq!(warning(&named, &[]).await, expected);
+    }
 
     for (auth, public_url, expected) in [
         (levada_node::LoginMode::Off, None, json!("auth-off")),
-        (levada_node::LoginMode::WithPrincipals, None, json!("no-tls")),
-        (levada_node::LoginMode::WithPrincipals, Some("https://broker.example.org"), Value::Null),
+        (levada_node::LoginMode::Auto, None, json!("no-tls")),
+        (levada_node::LoginMode::Auto, Some("https://broker.example.org"), Value::Null),
     ] {
         let broker = Harness::start(|options| {
             (options.auth, options.server.public_url) = (auth, public_url.map(str::to_owned));

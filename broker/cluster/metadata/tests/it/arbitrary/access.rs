@@ -31,6 +31,7 @@ impl Draw<'_> {
             1 => InitTicketKey(TicketKey::new([self.below(2); 32])),
             1 => RememberLogin(self.subject(), self.last_login()),
             1 => ForgetLogins(self.time()),
+            1 => RequireLogin,
         })
     }
 

@@ -26,6 +26,7 @@ pub(super) struct NaiveAccess {
     storage_quotas: BTreeMap<String, u64>,
     last_logins: BTreeMap<String, (Timestamp, Timestamp)>,
     ticket_key: Option<TicketKey>,
+    requires_login: bool,
 }
 
 #[derive(Clone, Default)]
@@ -67,6 +68,7 @@ impl NaiveAccess {
         let logins = image.last_logins.iter().map(|(name, last)| (name.to_string(), (last.issued_at, last.seen_at)));
         assert_eq!(logins.collect::<BTreeMap<_, _>>(), self.last_logins);
         assert_eq!(image.settings.ticket_key, self.ticket_key);
+        assert_eq!(image.settings.requires_login, self.requires_login);
     }
 
     fn allows(&self, change: &AccessChange) -> bool {
@@ -84,7 +86,8 @@ impl NaiveAccess {
             | AccessChange::SetStorageQuota(..)
             | AccessChange::InitTicketKey(_)
             | AccessChange::RememberLogin(..)
-            | AccessChange::ForgetLogins(_) => true,
+            | AccessChange::ForgetLogins(_)
+            | AccessChange::RequireLogin => true,
         }
     }
 
@@ -131,6 +134,7 @@ impl NaiveAccess {
                 }
             }
             AccessChange::ForgetLogins(until) => self.last_logins.retain(|_, (_, seen_at)| *seen_at > *until),
+            AccessChange::RequireLogin => self.requires_login = true,
             AccessChange::InitTicketKey(key) => self.ticket_key = self.ticket_key.take().or(Some(key.clone())),
         }
     }

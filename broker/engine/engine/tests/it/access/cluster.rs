@@ -1,12 +1,12 @@
 //! Logins, permissions, the audit topic and quotas in a cluster.
 
 use std::assert_matches;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 
 use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode, TransactionOutcome};
 use levada_harness::modules::start_cluster;
 use levada_harness::{Cluster, simulate, ticket_scope};
-use levada_model::NodeId;
+use levada_model::{FEATURE_LEVEL, NodeId, OlderNode};
 
 use super::processors::{log_lines, write_log_lines};
 use super::quotas::limit_storage;
@@ -189,5 +189,45 @@ fn a_storage_quota_counts_one_copy_of_the_partitions_of_all_nodes() {
                 Err(ProduceError::StorageQuota { .. })
             );
         }
+    });
+}
+
+#[test]
+fn one_node_that_requires_a_login_makes_all_others_require_it() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(3, |node, options| {
+            options.access.mode = if node == 2 { LoginMode::On } else { LoginMode::Auto };
+        });
+        let cluster = cluster.await;
+        pass(Duration::from_secs(10)).await;
+        assert_eq!([1, 2, 3].map(|node| cluster.node(node).needs_login()), [true; 3]);
+    });
+}
+
+#[test]
+fn the_last_principal_can_be_deleted_only_after_the_upgrade_and_the_login_stays_on() {
+    simulate(1, async {
+        let level = Arc::new(AtomicU32::new(FEATURE_LEVEL - 1));
+        let own_level = level.clone();
+        let cluster = Cluster::start_with(3, move |node, options| {
+            options.cluster.feature_level = if node == 1 { own_level.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
+        });
+        let cluster = cluster.await;
+        let delete = async |name| {
+            cluster.node(2).change_access(&operator(), vec![AccessChange::DeleteSubject(subject(name))]).await.map(drop)
+        };
+        for name in ["a", "b"] {
+            token(&cluster.node(2), name, None).await;
+        }
+        assert_eq!(delete("a").await, Ok(()));
+        assert_matches!(delete("b").await, Err(AccessError::OlderNode(OlderNode { node: NodeId(1), .. })));
+        let access = cluster.node(2).describe_access(&operator()).expect("the operator may");
+        assert!(!access.settings.requires_login, "the older node could not read it");
+
+        level.store(FEATURE_LEVEL, Ordering::Relaxed);
+        cluster.stop(1).await;
+        cluster.restart(1).await;
+        assert_eq!(delete("b").await, Ok(()));
+        assert_eq!([1, 2, 3].map(|node| cluster.node(node).needs_login()), [true; 3]);
     });
 }

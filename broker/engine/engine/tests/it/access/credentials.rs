@@ -159,7 +159,7 @@ fn a_deleted_principal_keeps_nothing_although_it_was_the_last_one_and_was_making
         assert!(futures_util::FutureExt::now_or_never(&mut making).is_none(), "it has passed its check, and waits");
         change(&node, vec![AccessChange::DeleteSubject(subject("a"))]).await;
         assert_denied(making.await, "was revoked");
-        assert!(!node.needs_login());
+        assert!(node.needs_login());
         assert_denied(send(&node, &who, "t", "v").await, "was revoked");
         assert_denied(node.create_token(&who, new_token("b", None)).await, "was revoked");
     });
@@ -279,7 +279,7 @@ fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_ticke
 
         let bench = bench.with(disk.crash(&levada_log::CrashPlan::all_lost()));
         assert!(matches!(start(&bench, LoginMode::Off, new_operator_token()), Err(OpenError::LoginOff)));
-        let node = start(&bench, LoginMode::WithPrincipals, new_operator_token()).expect("the engine opens");
+        let node = start(&bench, LoginMode::Auto, new_operator_token()).expect("the engine opens");
         assert!(node.needs_login() && node.describe_access(&operator()) == before);
         assert!(log_in(&node, &secret).is_ok() && log_in(&node, &ticket).is_ok());
         assert!(present(&node, Presented::Session(cookie.expose())).is_ok());
@@ -287,4 +287,32 @@ fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_ticke
         assert_eq!(log_in(&node, &first.secret), Err(LoginError::UnknownToken));
         assert_eq!(log_in(&node, &of_operator), Err(LoginError::Revoked));
     });
+}
+
+#[test]
+fn once_the_login_was_required_only_the_mode_off_lets_everyone_in() {
+    for is_enabled_by_principal in [true, false] {
+        simulate(1, async move {
+            let (bench, disk) = Bench::sim();
+            let start = |bench: &Bench, mode| {
+                let access = AccessOptions { mode, ..AccessOptions::default() };
+                Node::open(EngineOptions { access, ..options(bench) }).expect("the engine opens")
+            };
+            let node = start(&bench, if is_enabled_by_principal { LoginMode::Auto } else { LoginMode::On });
+            if is_enabled_by_principal {
+                assert!(!node.needs_login());
+                grant(&node, "group:g", "read topic t").await;
+                revoke(&node, "group:g", "read topic t").await;
+            }
+            pass(MOMENT).await;
+            let image = node.processors.engine().image();
+            assert!(node.needs_login() && !image.access.has_principals());
+            assert!(image.without_secrets().access.requires_login(), "a restored backup requires it too");
+
+            for (mode, is_required) in [(LoginMode::Auto, true), (LoginMode::Off, false)] {
+                let node = start(&bench.with(disk.crash(&levada_log::CrashPlan::all_lost())), mode);
+                assert_eq!(node.needs_login(), is_required, "{mode:?}");
+            }
+        });
+    }
 }

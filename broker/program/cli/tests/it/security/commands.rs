@@ -123,7 +123,8 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
         ("quota set a --connections 9", "has no token", false),
         ("grant typo consume inn", "matches no topic", true),
         ("grant typo write --topic i", "matches no topic", true),
-        ("grant typo consume i", "matches no topic", false),
+        ("grant typo consume i", "matches no topic", true),
+        ("grant typo consume i --prefix", "matches no topic", false),
     ] {
         assert_eq!(broker.levada(line).err.contains(hint), is_shown, "{line}");
     }
@@ -205,4 +206,29 @@ fn the_operator_token_goes_only_to_its_own_broker() {
     run(broker.command(&format!("token list --url {url}")).env("LEVADA_DATA_DIR", "elsewhere"), b"").failed(1);
     let head = head.join().expect("it does not panic");
     assert!(head.starts_with("GET /v1/") && !head.contains("lvd_"), "{head}");
+}
+
+#[tokio::test]
+async fn the_name_of_a_preset_is_exact_unless_it_is_visibly_a_prefix() {
+    const TOPICS: [&str; 4] = ["orders", "orders_payroll", "orders.eu", "orders2"];
+    let home = Home::new();
+    let broker = home.start("--auth=on");
+    for topic in TOPICS {
+        broker.levada(&format!("topic create {topic}")).ok();
+    }
+    let token = broker.secret("token create partner");
+    for (granted, revoked, readable) in [
+        ("orders", "orders", [true, false, false, false]),
+        ("orders_", "orders_", [false, true, false, false]),
+        ("orders.", "orders.", [false, false, true, false]),
+        ("orders --prefix", "orders", [true; 4]),
+    ] {
+        broker.levada(&format!("grant partner consume {granted}")).ok();
+        for (topic, is_readable) in TOPICS.into_iter().zip(readable) {
+            let status = broker.status(&format!("/v1/topics/{topic}/records"), Some(&token)).await;
+            assert_eq!(status, if is_readable { 200 } else { 403 }, "{topic} with {granted}");
+        }
+        broker.levada(&format!("revoke partner consume {revoked}")).ok();
+        assert_eq!(broker.levada("grant list partner").ok().trim_end(), "no grants");
+    }
 }

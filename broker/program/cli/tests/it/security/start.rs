@@ -40,7 +40,7 @@ async fn a_network_address_needs_a_login_and_the_broker_creates_the_first_creden
 }
 
 #[tokio::test]
-async fn the_first_principal_turns_the_login_on_and_ends_auth_off() {
+async fn the_first_principal_turns_the_login_on_for_good_and_ends_auth_off_until_it_is_deleted() {
     let home = Home::new();
     let broker = home.start("--auth=off --listen=0.0.0.0:0");
     assert_eq!(broker.status("/v1/topics", None).await, 200);
@@ -61,8 +61,15 @@ async fn the_first_principal_turns_the_login_on_and_ends_auth_off() {
     assert!(error.contains("has principals") && error.contains("start without --auth=off"), "{error}");
     let broker = home.start("");
     assert_eq!(broker.status("/v1/topics", None).await, 401);
-    assert!(broker.levada("principal delete a").err.contains("authentication is disabled"));
-    assert_eq!(broker.status("/v1/topics", None).await, 200);
+    broker.levada("principal delete a").ok();
+    assert_eq!(broker.status("/v1/topics", None).await, 401);
+    broker.stop();
+
+    for (flags, status) in [("--auth=off", 200), ("", 401)] {
+        let broker = home.start(flags);
+        assert_eq!(broker.status("/v1/topics", None).await, status, "{flags}");
+        broker.stop();
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use levada_access::{AccessChange, AccessImage, Grant, Pattern, Subject};
-use levada_api::{ChangeGrants, ChangedGrants, GrantList, PresetWord, Problem};
+use levada_api::{ChangeGrants, ChangedGrants, GrantList, Problem};
 use levada_engine::Engine;
 use levada_model::limits::ACCESS_CHANGES_MAX;
 use levada_model::{Operation, Principal, Resource, ResourceKind};
@@ -126,11 +126,10 @@ fn read(ChangeGrants { grants, presets }: &ChangeGrants) -> Result<Vec<(Subject,
         all.push(checked(&format!("/grants/{index}"), &grant.to, grant_in(grant))?);
     }
     for (index, named) in presets.iter().enumerate() {
-        if matches!(named.preset, PresetWord::Monitor | PresetWord::Admin) && !named.prefix.is_empty() {
-            let rule = "this preset is for the whole cluster: expected the empty prefix";
-            return Err(invalid_field(format!("/presets/{index}/prefix"), rule));
-        }
-        for grant in preset(named.preset).grants(&named.prefix) {
+        let grants = preset(named.preset).grants_for(named.name.as_deref(), named.prefix.as_deref());
+        let grants =
+            grants.map_err(|error| invalid_field(format!("/presets/{index}{}", error.pointer()), error.to_string()))?;
+        for grant in grants {
             all.push(checked(&format!("/presets/{index}"), &named.to, grant)?);
         }
     }

@@ -71,6 +71,8 @@ pub(super) async fn alter(
 }
 
 /// Delete a principal with its tokens, grants and quotas
+///
+/// Authentication stays enabled after the last principal is deleted.
 #[utoipa::path(delete, path = "/v1/principals/{name}", operation_id = "delete_principal", tag = "Access",
     params(("name" = String, Path, description = "The principal's name; `group:NAME` deletes the grants and quotas of a group")),
     responses(

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use http::{HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use levada_access::{AccessRefusal, LoginError, Secret};
 use levada_api::{CreateSession, LoginCode, LoginInfo, SecretText, Whoami};
 use levada_engine::{AccessError, Engine, OwnAccess, Presented};
@@ -10,7 +10,7 @@ use levada_model::limits::SESSION_LIFETIME_MS;
 use levada_model::{Denied, Principal};
 
 use super::conversion::{grant_out, group_names, quotas};
-use crate::login::{Cookie, Visitor};
+use crate::login::{Cookie, Visitor, needs_login};
 use crate::problems::access::{login_failed, quota_exceeded};
 use crate::problems::invalid_field;
 use crate::request::{LoginBody, NoParams};
@@ -20,9 +20,14 @@ use crate::state::{AppState, EngineCall, OpenEngine};
 /// Describe how clients authenticate
 #[utoipa::path(get, path = "/v1/login", operation_id = "describe_login", tag = "Access",
     responses((status = 200, description = "Whether authentication is required, and warnings for the operator", body = LoginInfo)))]
-pub(super) async fn describe_login(OpenEngine(engine): OpenEngine, visitor: Visitor, _: NoParams) -> Json<LoginInfo> {
+pub(super) async fn describe_login(
+    OpenEngine(engine): OpenEngine,
+    visitor: Visitor,
+    headers: HeaderMap,
+    _: NoParams,
+) -> Json<LoginInfo> {
     Json(LoginInfo {
-        required: engine.needs_login(),
+        required: needs_login(&engine, &headers),
         oidc: visitor.site.oidc.is_some(),
         tls: visitor.is_secure,
         warnings: visitor.warning(&engine).into_iter().collect(),

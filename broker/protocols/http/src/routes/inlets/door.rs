@@ -18,7 +18,7 @@ use levada_threads::{CpuWork, run_for, run_to_completion};
 
 use super::delivery;
 use super::sender::Sender;
-use crate::login::{Sent, Visitor};
+use crate::login::{Sent, Visitor, needs_login};
 use crate::problems::access::login_failed;
 use crate::problems::denied;
 use crate::rejections::Causes;
@@ -140,7 +140,7 @@ async fn authenticate(
 
 /// The sender of an inlet without a secret must be allowed to write the topic.
 fn log_in(engine: &Engine, inlet: &OpenInlet, parts: &Parts, source: RequestSource) -> Result<Principal, Problem> {
-    if !engine.needs_login() {
+    if !needs_login(engine, &parts.headers) {
         return Ok(Principal::anonymous());
     }
     let Some(Sent::Bearer(token)) = Sent::find(&parts.headers, &parts.uri) else {

@@ -109,9 +109,22 @@ async fn only_an_inlet_with_a_secret_accepts_any_host_and_origin() {
         let through_tunnel = [("host", "tunnel.example"), ("x-forwarded-for", "192.0.2.1")];
         deliver(&harness, "secret/s", &through_tunnel, "1").await.expect(200);
         harness.send(harness.request(Method::GET, "/v1/inlets").header("host", "tunnel.example")).await.expect(421);
-        let login = harness.get("/v1/login").await.expect(200).json().to_string();
-        assert!(!login.contains("behind-proxy"), "{login}");
+        deliver(&harness, "open", &[("x-forwarded-for", "192.0.2.1")], "1").await.expect(401);
     }
+}
+
+#[tokio::test]
+async fn an_image_on_another_sites_page_stores_nothing_in_an_inlet_without_a_secret() {
+    let harness = Harness::start(|_| {}).await;
+    put(&harness, "open", json!({})).await.expect(201);
+    for method in [Method::GET, Method::HEAD] {
+        for site in ["cross-site", "same-site"] {
+            let image = harness.request(method.clone(), "/in/open?a=1").header("sec-fetch-site", site);
+            assert_eq!(harness.send(image).await.status, 403, "{method} from {site}");
+        }
+    }
+    assert_eq!(harness.get("/v1/inlets/open/deliveries").await.expect(200).json()["deliveries"], json!([]));
+    harness.get("/in/open?a=1").await.expect(200);
 }
 
 #[tokio::test]
