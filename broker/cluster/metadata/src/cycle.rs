@@ -117,6 +117,7 @@ fn hops(name: &ProcessorName, spec: &ProcessorSpec) -> Vec<(Hop, bool)> {
     for source in &spec.sources {
         let letters = spec.dead_letter_topic(&source.topic);
         let outputs = spec.sinks().chain(spec.late_topic()).map(|topic| (topic.clone(), false));
+        let letters = letters.into_iter().chain(spec.state_dead_letter_topic(name));
         let targets = outputs.chain(letters.map(|letters| (letters, true)));
         hops.extend(targets.map(|(to, by_dead_letters)| {
             (Hop { processor: name.clone(), from: source.topic.clone(), to }, by_dead_letters)

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::iter;
 
-use levada_model::{CollectTree, JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName, dead_letter};
+use levada_model::{
+    CollectTree, JsonTest, ModuleName, ModuleRef, Offset, ProcessorName, TimeUnit, Timestamp, TopicName, dead_letter,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::operator::{KeyPointers, OperatorKind, OperatorSpec, StatefulSpec};
-use crate::sql::SqlSpec;
+use crate::sql::{QuerySpec, SqlSpec};
 
 /// What a processor does. `document` is the JSON text that a user stored, word for word.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -319,6 +321,31 @@ impl ProcessorSpec {
             Then::DeadLetter(None) => dead_letter::topic_of(source).ok(),
             Then::Skip | Then::Pause => None,
         }
+    }
+
+    /// The topic for the dead letters that contain state or results, if they would otherwise go to the dead-letter topic
+    /// of a source, whose readers may not be allowed to read the other sources. The stages of a query share this topic.
+    pub fn state_dead_letter_topic(&self, name: &ProcessorName) -> Option<TopicName> {
+        let is_for_source = match &self.on_error.then {
+            Then::DeadLetter(None) => true,
+            Then::DeadLetter(Some(named)) => {
+                let of_query = self.sql.query.iter().flat_map(|query| &query.topics);
+                let mut sources = self.sources.iter().map(|source| &source.topic).chain(of_query);
+                sources.any(|source| dead_letter::topic_of(source).is_ok_and(|letters| letters == *named))
+            }
+            Then::Skip | Then::Pause => false,
+        };
+        if !is_for_source || !(self.has_state() || self.reads_earlier_stage()) {
+            return None;
+        }
+        let name = self.sql.query.as_ref().map_or(name, QuerySpec::name);
+        let topic = TopicName::new(&format!("{name}{}", dead_letter::STATE_SUFFIX));
+        Some(topic.expect("the name of a processor leaves room for the suffix"))
+    }
+
+    /// Whether the processor is a stage of a query, and reads the rows of another stage.
+    pub fn reads_earlier_stage(&self) -> bool {
+        self.sources.iter().any(|source| source.topic.is_internal())
     }
 
     /// Returns the processor's sinks, and the topics for its late records and its dead letters.

@@ -131,4 +131,4 @@ pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle, PreparedSchemas};
 pub use services::service::{BackupStep, HeldProcessors, Service};
 pub use topics::TopicChanges;
-pub use write::dead_letters::{DeadLetterError, Origin, RecordLocation};
+pub use write::dead_letters::{DeadLetterError, DeadLetterTopic, Origin, RecordLocation};

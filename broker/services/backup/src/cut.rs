@@ -166,7 +166,9 @@ impl OpenCut {
 
 /// The topics that processors write, with their internal ones, each once.
 fn written_topics(image: &Image) -> impl Iterator<Item = &TopicImage> {
-    let outputs = image.processors.values().flat_map(|processor| processor.spec.outputs());
+    let outputs = image.processors.iter().flat_map(|(name, processor)| {
+        processor.spec.outputs().into_iter().chain(processor.spec.state_dead_letter_topic(name))
+    });
     let names: BTreeSet<_> = outputs.chain(image.states.keys().flat_map(StateLayout::topic_names)).collect_tree();
     names.into_iter().filter_map(|name| image.topics.get(&name).map(|topic| &**topic))
 }

@@ -54,6 +54,22 @@ pub(crate) struct DeadLetters {
     writer: Arc<RecordWriter>,
 }
 
+/// The topic that gets dead letters of a processor.
+#[derive(Clone, Debug)]
+pub enum DeadLetterTopic {
+    /// A topic that the processor's owner needs permission to write.
+    Granted(TopicName),
+    /// The processor's own topic for the dead letters with its state. Like its changelog, it needs no permission.
+    OfState(TopicName),
+}
+
+impl DeadLetterTopic {
+    pub fn name(&self) -> &TopicName {
+        let (Self::Granted(name) | Self::OfState(name)) = self;
+        name
+    }
+}
+
 /// Why a dead letter was not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum DeadLetterError {
@@ -122,7 +138,7 @@ impl DeadLetters {
         for (topic, name) in sources.into_keys().zip(names) {
             let owner = self.context.access.image().owner(who);
             let owner = owner.map_err(|absence| refusal(&topic, &format!("{who} {absence}")))?;
-            let target = self.target(&owner, std::slice::from_ref(&topic), &name).await;
+            let target = self.target(&owner, &topic, &name).await;
             let target = target.map_err(|error| target_error(&topic, error))?;
             targets.insert(topic, target);
         }
@@ -135,18 +151,17 @@ impl DeadLetters {
     pub(crate) async fn store(
         &self,
         owner: &Owner,
-        name: &TopicName,
+        to: &DeadLetterTopic,
         letters: Vec<(Record, RecordLocation)>,
-        processor_sources: &[TopicName],
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
         let (letters, locations): (Vec<Record>, Vec<RecordLocation>) = letters.into_iter().unzip();
         let Some((source, ..)) = locations.first() else { return Ok(()) };
-        let mut sources = vec![source.clone()];
-        if source.is_internal() {
-            sources.extend_from_slice(processor_sources);
-        }
-        let target = self.target(owner, &sources, name).await?;
+        let name = to.name();
+        let target = match to {
+            DeadLetterTopic::Granted(name) => self.target(owner, source, name).await?,
+            DeadLetterTopic::OfState(name) => self.target_for_state(owner, name).await?,
+        };
         let admitted: Result<Vec<Record>, String> = self.admit(&target, letters).await?.into_iter().collect();
         let letters = admitted.map_err(|reason| DeadLetterError::Refused { topic: name.clone(), reason })?;
         let topic = &target.topic;

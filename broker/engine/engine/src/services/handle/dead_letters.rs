@@ -2,11 +2,11 @@
 
 use levada_access::Owner;
 use levada_coordinator::TransactionHandle;
-use levada_model::{Record, TopicName};
+use levada_model::Record;
 use levada_threads::boxed;
 
 use super::EngineHandle;
-use crate::write::dead_letters::{DeadLetterError, RecordLocation};
+use crate::write::dead_letters::{DeadLetterError, DeadLetterTopic, RecordLocation};
 
 /// Dead letters.
 impl EngineHandle {
@@ -16,11 +16,10 @@ impl EngineHandle {
     pub async fn store_dead_letters(
         &self,
         owner: &Owner,
-        topic: &TopicName,
+        topic: &DeadLetterTopic,
         letters: Vec<(Record, RecordLocation)>,
-        processor_sources: &[TopicName],
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
-        self.dead_letters.store(owner, topic, letters, processor_sources, transaction).await
+        self.dead_letters.store(owner, topic, letters, transaction).await
     }
 }

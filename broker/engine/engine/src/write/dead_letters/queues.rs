@@ -122,10 +122,7 @@ impl DeadLetters {
             sleep_until(Instant::now() + exceeded.wait.min(QUOTA_WAIT_MAX)).await;
             return Ok(());
         }
-        let target = self
-            .target(&owner, std::slice::from_ref(topic.name()), &name)
-            .await
-            .map_err(|error| explain(dead, error))?;
+        let target = self.target(&owner, topic.name(), &name).await.map_err(|error| explain(dead, error))?;
         self.context.disks.check_topic(&target.topic.state())?;
         if target.topic.state().has_modules() {
             self.context.access.meter(owner.principal()).check(Quota::ModuleMs)?;

@@ -21,7 +21,7 @@ impl DeadLetters {
         let name = dead_letter::topic_of(source).map_err(|error| refusal(source, error.to_string()))?;
         let owner = self.context.access.image().owner(who);
         let owner = owner.map_err(|absence| refusal(&name, format!("{who} {absence}")))?;
-        let target = self.target(&owner, std::slice::from_ref(source), &name).await?;
+        let target = self.target(&owner, source, &name).await?;
         let state = target.topic.state_full();
         self.context.disks.check_topic(&state)?;
         check_replicas(&state, Acks::All)?;

@@ -25,20 +25,19 @@ pub(super) struct Target {
 }
 
 impl DeadLetters {
-    /// Checks the owner's permissions and the storage quotas, and creates the topic if it does not exist. `sources`
-    /// begins with the topic of the records. If that is an internal topic of a processor, the processor's sources
-    /// follow.
+    /// Checks the owner's permissions and the storage quotas, and creates the topic if it does not exist. `source`
+    /// is the topic of the records.
     pub(super) async fn target(
         &self,
         owner: &Owner,
-        sources: &[TopicName],
+        source: &TopicName,
         name: &TopicName,
     ) -> Result<Target, DeadLetterError> {
         let who = owner.principal();
         let resource = Resource::Topic(name);
         self.context.access.check(who, Operation::Write, resource).map_err(ProduceError::from)?;
         self.context.storage_quotas.check(name)?;
-        let accepts_all = sources.iter().any(|source| is_topic_of(source, name));
+        let accepts_all = is_topic_of(source, name);
         if !accepts_all && self.context.find_topic(name).await.map_err(TopicError::from)?.is_none() {
             self.context.access.check(who, Operation::Create, resource).map_err(TopicError::from)?;
         }
@@ -52,8 +51,17 @@ impl DeadLetters {
         self.context.metadata.image().check_unmirrored(name).map_err(ProduceError::from)?;
         // The letter of a window has its state, which no producer has sent, and whose size is often the reason for the
         // letter.
-        let bytes_max = if sources[0].is_internal() { usize::MAX } else { topic.state().config.max_message_bytes };
+        let bytes_max = if source.is_internal() { usize::MAX } else { topic.state().config.max_message_bytes };
         Ok(Target { topic, owner: owner.clone(), accepts_all, bytes_max })
+    }
+
+    /// Checks the storage quotas, and creates a processor's topic for the letters with its state if it does not exist.
+    pub(super) async fn target_for_state(&self, owner: &Owner, name: &TopicName) -> Result<Target, DeadLetterError> {
+        self.context.storage_quotas.check(name)?;
+        let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
+        let topic = self.topics.ensure_topic(owner.principal(), new).await?;
+        self.context.metadata.image().check_unmirrored(name).map_err(ProduceError::from)?;
+        Ok(Target { topic, owner: owner.clone(), accepts_all: true, bytes_max: usize::MAX })
     }
 
     /// Each letter as the topic stores it, or why its size limit, its schemas or its validator refuse the letter.

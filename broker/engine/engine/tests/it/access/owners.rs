@@ -172,16 +172,20 @@ fn letters_that_a_validator_refuses_or_fails_on_wait_and_let_the_others_pass() {
 }
 
 #[test]
-fn only_the_dead_letters_of_a_source_accept_every_letter_of_a_window() {
+fn only_the_topic_for_a_processor_s_state_accepts_every_letter_of_a_window() {
     simulate(1, async {
         let (node, _) = open(&["in"]).await;
         let engine = node.processors.engine();
         let owner = engine.image().access.owner(&operator()).expect("it is a user");
         let window = (name("__processor.p.state"), p(0), Offset(0));
-        for (topic, is_refused) in [("in.dead-letter", false), ("other.dead-letter", true)] {
+        for (to, is_refused) in [
+            (levada_engine::DeadLetterTopic::OfState(name("p.state.dead-letter")), false),
+            (levada_engine::DeadLetterTopic::Granted(name("other.dead-letter")), true),
+        ] {
+            let topic = to.name().as_str();
             require_orders(&node, topic).await;
             let letters = vec![(record("k", "no order").record, window.clone())];
-            let result = engine.store_dead_letters(&owner, &name(topic), letters, &[name("in")], None).await;
+            let result = engine.store_dead_letters(&owner, &to, letters, None).await;
             assert_eq!(matches!(result, Err(DeadLetterError::Refused { .. })), is_refused, "{topic}: {result:?}");
             assert_eq!(stored(&node, topic).await.is_empty(), is_refused);
         }

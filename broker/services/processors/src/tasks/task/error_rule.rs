@@ -2,12 +2,11 @@
 
 use std::{mem, slice};
 
-use levada_engine::{DeadLetterError, Origin, RecordLocation};
+use levada_engine::{DeadLetterError, DeadLetterTopic, Origin, RecordLocation};
 use levada_metadata::Then;
 use levada_model::{Header, Record, TopicName, WarningCode, dead_letter, limits};
 
 use super::Task;
-use crate::document::permissions::source_topics;
 use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
 use crate::steps::findings::{WarningRule, short_reason};
@@ -21,7 +20,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 /// A dead letter that is not stored yet.
 pub(super) struct Letter {
     failed: FailedRecord,
-    to: TopicName,
+    to: DeadLetterTopic,
     record: Record,
     reason: String,
 }
@@ -83,8 +82,7 @@ impl Task {
             (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
             (Then::DeadLetter(named), Some(record)) => (named.clone(), record.clone()),
         };
-        let of = if failed.topic.is_internal() { &spec.sources[0].topic } else { &failed.topic };
-        let to = named.map_or_else(|| dead_letter::topic_of(of), Ok).map_err(Halt::failed)?;
+        let to = self.topic_for(&failed.topic, named)?;
         let origin = Origin {
             location: &location,
             timestamp,
@@ -102,6 +100,20 @@ impl Task {
             record.headers.push(Header { name: dead_letter::RESET_EPOCH.to_owned(), value });
         }
         Ok(Some(Letter { failed: failed.clone(), to, record, reason }))
+    }
+
+    /// The topic for a dead letter whose record comes from `origin`. `named` is the topic in the definition.
+    fn topic_for(&self, origin: &TopicName, named: Option<TopicName>) -> Result<DeadLetterTopic, Halt> {
+        let spec = &self.plan.spec;
+        let own = dead_letter::topic_of(origin);
+        // The planner names the topic of one source for a later stage, although that stage may read another source too.
+        let is_foreign = spec.reads_earlier_stage() && named.is_some() && named.as_ref() != own.as_ref().ok();
+        if (origin.is_internal() || is_foreign)
+            && let Some(topic) = spec.state_dead_letter_topic(&self.plan.definition.name)
+        {
+            return Ok(DeadLetterTopic::OfState(topic));
+        }
+        Ok(DeadLetterTopic::Granted(named.map_or(own, Ok).map_err(Halt::failed)?))
     }
 
     /// Stores the dead letters in order. An error names the record whose dead letter was not stored.
@@ -144,10 +156,9 @@ impl Task {
         self.sources[source].is_whole = false;
         let transaction = self.session.output_transaction(processors).await?;
         let owner = self.owner(processors)?;
-        let sources = source_topics(&self.plan.spec);
         let records: Vec<_> =
             letters.iter().map(|letter| (letter.record.clone(), location_of(&letter.failed))).collect();
-        if let Err(error) = processors.engine.store_dead_letters(&owner, to, records, &sources, transaction).await {
+        if let Err(error) = processors.engine.store_dead_letters(&owner, to, records, transaction).await {
             return Ok(Err(error));
         }
         let remedy = match &self.plan.spec.sql.query {
@@ -155,7 +166,7 @@ impl Task {
             None if failed.topic.is_internal() => String::new(),
             None => ": remove the cause, and redrive them".to_owned(),
         };
-        let cause = format!("failed, and went to the dead letters in {to}{remedy}");
+        let cause = format!("failed, and went to the dead letters in {}{remedy}", to.name());
         let counts = &mut self.sources[source].counts;
         for letter in letters {
             counts.dead_letters += 1;
