@@ -45,7 +45,7 @@ pub(crate) use columns::describe;
 pub(crate) use computation::{ClockReading, Computation, Earlier, Extent, compute};
 pub(crate) use costs::explain;
 pub(crate) use cursor::{Cursor, StreamPosition};
-pub(crate) use members::Memberships;
+pub(crate) use members::{Memberships, check_mirrors, membership_mirrors};
 pub(crate) use mirror_start::MirrorStart;
 pub(crate) use preparation::{outer_hash, prepare, prepare_once, prepare_plan, request_hash};
 use results::Results;

@@ -18,7 +18,7 @@ use crate::error::QueryCause;
 use crate::hidden_records::HiddenSearch;
 use crate::key_index::KeyForm;
 use crate::live_run::{LiveMember, Present, Version};
-use crate::query::{Memberships, outer_hash};
+use crate::query::{Memberships, check_mirrors, membership_mirrors, outer_hash};
 use crate::request_context::RequestContext;
 
 /// The number of attempts at one version after which a run keeps the joins of its memberships for `JOINS_TIME`.
@@ -68,7 +68,11 @@ impl LiveQuery {
                 return Err(cause);
             }
         };
-        // After the outer computation, so that it has read no row that was written after the bearer's removal.
+        // Both come after the outer computation, so that it has read no row that was written after the bearer's removal.
+        if membership_mirrors(&self.prepared).next().is_some() {
+            let commits = self.fix_commits().await?;
+            check_mirrors(&self.prepared, &commits, self.mirror_lag.as_deref(), self.service.engine.now())?;
+        }
         if !keeps_member_joins && self.may_have_lost_membership().await? {
             return Ok(None);
         }

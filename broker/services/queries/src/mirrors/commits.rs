@@ -7,7 +7,7 @@ use std::time::Duration;
 use levada_engine::{FetchError, Topic};
 use levada_metadata::{Image, MirrorDoubt, MirrorImage, MirrorTableState};
 use levada_model::limits::LEADER_WAIT_MS;
-use levada_model::{MirrorName, Principal, TopicName};
+use levada_model::{MirrorName, Principal, Timestamp, TopicName};
 use levada_threads::boxed;
 use tokio::time::timeout;
 
@@ -39,6 +39,13 @@ pub(super) struct UsedTable {
     /// The reader's topic: the table itself, or a result that processors make from it.
     pub(super) read_as: TopicName,
     cut: Option<Cut>,
+}
+
+impl Commits {
+    /// Whether the commit of this mirror is so old, or so doubtful, that its readers get a warning.
+    pub(crate) fn is_delayed(&self, mirror: &MirrorName, now: Timestamp) -> bool {
+        self.0.iter().any(|commit| commit.name == *mirror && commit.is_delayed(now))
+    }
 }
 
 impl Mirrors {

@@ -35,7 +35,7 @@ pub trait MirrorProgress: Send + Sync {
 /// A mirror that has not reached the present in time.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct MirrorLag {
-    pub(super) mirror: MirrorName,
+    pub(crate) mirror: MirrorName,
     pub(super) cause: String,
     /// Whether its newest commit gives its readers a warning too.
     pub(crate) is_delayed: bool,

@@ -5,11 +5,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_model::{Warning, json};
+use levada_model::{MirrorName, Timestamp, TopicName, Warning, json};
 use levada_sql::limits::{SQL_MEMBERSHIP_BYTES_MAX, SQL_MEMBERSHIP_VALUES_MAX};
+use levada_sql::{Span, SqlError};
 use serde_json::value::RawValue;
 
 use crate::error::QueryCause;
+use crate::mirrors::{Commits, MirrorLag};
 use crate::prepared::PreparedQuery;
 
 /// The memberships of a query that have run, in their order.
@@ -69,6 +71,53 @@ impl Membership {
         let values: Vec<_> = self.values.iter().map(String::as_str).collect();
         RawValue::from_string(format!("[{}]", values.join(","))).expect("each value is JSON")
     }
+}
+
+/// Rejects a query whose membership rows a processor writes. A removed member would stay in those rows while the
+/// processor lags, fails or is paused, and would get the rows that are written to the other sources meanwhile.
+pub(super) fn check_writers(prepared: &PreparedQuery) -> Result<(), QueryCause> {
+    let derived = membership_topics(prepared).find(|topic| prepared.image.writers_of(topic).next().is_some());
+    match derived {
+        Some(topic) if prepared.topics.len() > 1 => {
+            let detail = format!(
+                "the query of a ticket cannot select rows through {topic}, which a persistent query, a materialized view \
+                 or a processor writes, because a removed member would keep access while that writer is behind: read the \
+                 members from their own table or through CREATE VIEW, or give each source a selector of its own"
+            );
+            Err(SqlError::invalid(Span::default(), detail).into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails while one of the [`membership_mirrors`] is behind its database.
+pub(crate) fn check_mirrors(
+    prepared: &PreparedQuery,
+    commits: &Commits,
+    lag: Option<&MirrorLag>,
+    now: Timestamp,
+) -> Result<(), QueryCause> {
+    for mirror in membership_mirrors(prepared) {
+        if commits.is_delayed(mirror, now) || lag.is_some_and(|lag| lag.mirror == *mirror) {
+            let reason =
+                "the memberships of the query come from a mirror that is paused or behind its database: try again";
+            return Err(QueryCause::MirrorNotReady(reason.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+/// The mirrors whose tables select the rows of a topic outside of them. Within one mirror, the memberships and the
+/// selected rows are always equally old.
+pub(crate) fn membership_mirrors(prepared: &PreparedQuery) -> impl Iterator<Item = &MirrorName> {
+    let mirrors = membership_topics(prepared).filter_map(|topic| prepared.image.mirror_of(topic));
+    let used_outside =
+        mirrors.filter(|(_, mirror)| prepared.topics.iter().any(|topic| !mirror.tables.contains_key(topic)));
+    used_outside.map(|(name, _)| name)
+}
+
+fn membership_topics(prepared: &PreparedQuery) -> impl Iterator<Item = &TopicName> {
+    prepared.memberships.iter().flat_map(|inner| inner.topics.iter())
 }
 
 fn documents(query: &PreparedQuery) -> String {

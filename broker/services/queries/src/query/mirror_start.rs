@@ -8,7 +8,7 @@ use levada_model::{Principal, TopicName, Warning};
 use tokio::time::Instant;
 
 use crate::error::QueryCause;
-use crate::mirrors::Commits;
+use crate::mirrors::{Commits, MirrorLag};
 use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
 
@@ -22,6 +22,8 @@ pub(crate) struct MirrorStart {
     /// Whether another query has given values at these commits, so that this one must not take later ones.
     pub(super) is_pinned: bool,
     pub(super) warnings: Vec<Warning>,
+    /// The mirror for which the wait has timed out.
+    pub(super) lag: Option<Box<MirrorLag>>,
     lag_warning: Option<Warning>,
     waited: Duration,
 }
@@ -53,7 +55,8 @@ impl MirrorStart {
         let lag = lag.filter(|lag| !mirrors.is_read_at_old_commit(lag, &commits));
         Ok(Self {
             warnings: mirrors.warnings(who, &commits).await,
-            lag_warning: lag.map(|lag| mirrors.lag_warning(who, &lag)),
+            lag_warning: lag.as_ref().map(|lag| mirrors.lag_warning(who, lag)),
+            lag: lag.map(Box::new),
             waited: if commits.is_empty() { Duration::ZERO } else { began.elapsed() },
             is_pinned: false,
             commits,

@@ -18,6 +18,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::costs::{Costs, specs_of};
+use super::members;
 use crate::error::QueryCause;
 use crate::key_index::KeyHash;
 use crate::prepared::PreparedQuery;
@@ -77,6 +78,7 @@ async fn prepare_now(
         prepared.modules.extend_from_slice(&inner.modules);
         prepared.memberships.push(Arc::new(inner));
     }
+    members::check_writers(&prepared)?;
     if !context.who.acts_for_ticket() {
         let image = &planned.image;
         let mut specs = prepared.specs.iter();

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
-use levada_api::{BEARER_WARNING, SqlRequest};
+use levada_api::{BEARER_WARNING, NamedQuery, SqlRequest};
 use levada_engine::{Idempotence, ProduceRequest, TransactionHandle, TransactionOutcome};
 use levada_harness::{LONG, me, name, pass, record, request, simulate};
 use levada_history::Dice;
 use levada_metadata::MirrorChange;
-use levada_model::{Offset, Operation, Principal, ResourceKind, TransactionalId};
+use levada_model::{Offset, Operation, Principal, ResourceKind, TicketQuery, TransactionalId};
 use levada_queries::{CommitRecord, QueryCause};
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ use self::fake::{CAUSE, FakeMirror};
 use self::shop::{CASES, HISTORY, Shop, TABLES, to_rows};
 use crate::live::Page;
 use crate::support::{Cluster, Node, Subscription, rows_of, sql_request, warnings_of};
-use crate::tickets::{follow, lines_until_quiet};
+use crate::tickets::{follow, lines_of, lines_until_quiet, run_as};
 
 const TOTALS: &str = "CREATE TABLE totals AS SELECT 1 AS k, SUM(n) AS n FROM t GROUP BY 1";
 
@@ -339,5 +339,31 @@ fn the_task_of_a_mirror_reads_its_last_committed_records() {
         let keys = [b"2".to_vec(), b"1".to_vec()];
         let found = node.queries.stored_offsets(&me(), &topic, tables[&name("t")].end, &keys).await.unwrap();
         assert_eq!(found, [Offset(2)]);
+    });
+}
+
+#[test]
+fn a_ticket_gets_no_rows_of_another_topic_through_the_memberships_of_a_paused_mirror() {
+    const SQL: &str = "SELECT n FROM posts WHERE room IN (SELECT n FROM t WHERE id = 1 AND n >= ?)";
+    simulate(1, async {
+        let (_cluster, node, mirror) = start(1).await;
+        node.sql("CREATE STREAM posts (room INT, n INT); INSERT INTO posts VALUES (1, 10)").await;
+        let run = async |sql: &str| {
+            let query =
+                TicketQuery { sql: sql.to_owned(), params: vec![Some("0".to_owned())], ..TicketQuery::default() };
+            run_as(&node, "ana", query, NamedQuery::default()).await
+        };
+        let mut live = run(&format!("LIVE {SQL}")).await.expect("the query starts");
+        assert_eq!(rows_of(&lines_of(&mut live, SQL).await), [json!({"n": 10})]);
+
+        mirror.change(MirrorChange::Pause(true)).await;
+        node.sql("INSERT INTO posts VALUES (1, 20)").await;
+        assert!(run(SQL).await.is_err());
+        assert_eq!(rows_of(&lines_of(&mut live, SQL).await), [Value::Null; 0]);
+        run(&SQL.replace("posts WHERE room", "u WHERE n")).await.expect("one mirror is consistent");
+
+        mirror.change(MirrorChange::Pause(false)).await;
+        mirror.commit(&[]).await;
+        assert_eq!(rows_of(&lines_of(&mut live, SQL).await), [json!({"n": 20})]);
     });
 }

@@ -23,6 +23,7 @@ use levada_sql::limits::SQL_INTERVAL_MS_MAX;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
+pub(crate) use self::selectors::lines_of;
 use crate::support::{Cluster, Node, on_one_node, record_at, rows_of};
 
 const SALES: &str = "SELECT n FROM s WHERE shop = 7 EMIT CHANGES";
@@ -32,7 +33,7 @@ fn query_of(sql: &str) -> TicketQuery {
 }
 
 /// Runs a query with a new ticket.
-async fn run_as(
+pub(crate) async fn run_as(
     node: &Node,
     subject: &str,
     query: TicketQuery,

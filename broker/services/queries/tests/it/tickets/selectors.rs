@@ -63,7 +63,7 @@ async fn run(node: &Node, text: &str) -> Result<BearerLines, BearerError> {
 }
 
 /// The lines until the end, or until none comes for a while.
-pub(super) async fn lines_of(lines: &mut BearerLines, text: &str) -> Vec<Value> {
+pub(crate) async fn lines_of(lines: &mut BearerLines, text: &str) -> Vec<Value> {
     let mut all = Vec::new();
     while let Ok(Some(chunk)) = timeout(Duration::from_secs(3), lines.next()).await {
         let chunk = chunk.unwrap_or_else(|error| panic!("{text}: {error:?}"));

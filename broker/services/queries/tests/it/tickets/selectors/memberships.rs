@@ -234,9 +234,7 @@ fn a_page_that_names_a_room_reads_only_that_room_and_only_as_its_member() {
 fn the_maker_is_warned_of_a_customer_s_query_that_reads_all_rows_and_of_a_join_without_its_words() {
     on_one_node(async |node| {
         declare(&node, KINDS[0]).await;
-        node.sql("CREATE MATERIALIZED VIEW copied AS SELECT room, member FROM members WHERE member = 7").await;
         for (rest, words) in [
-            ("n FROM posts WHERE room IN (SELECT room FROM copied WHERE member = ?)", "a removed member keeps"),
             ("n FROM posts WHERE ABS(team) = ?", "all rows of posts"),
             ("n FROM posts WHERE room IN (SELECT room FROM members WHERE ABS(member) = ?)", "all rows of members"),
             ("n FROM posts WHERE team = ? AND author NOT IN (SELECT id FROM people)", "all rows of people"),
@@ -278,5 +276,33 @@ fn a_join_by_time_after_a_selected_table_keeps_the_rows_of_that_time_and_warns()
         );
         let lines = lines_of(&mut run(&node, text).await.expect(text), text).await;
         assert_eq!(numbers(&lines), json!([70, 70, 70]));
+    });
+}
+
+#[test]
+fn a_membership_that_a_processor_writes_is_rejected_in_each_spelling_and_a_plain_view_is_not() {
+    on_one_node(async |node| {
+        declare(&node, KINDS[0]).await;
+        let rows = "AS SELECT id, room, member FROM members WHERE member = 7";
+        node.sql(&format!(
+            "CREATE TABLE stored {rows}; CREATE MATERIALIZED VIEW kept {rows}; CREATE VIEW plain {rows}"
+        ))
+        .await;
+        node.sql("CREATE VIEW hidden AS SELECT room, member FROM stored").await;
+        for (members, is_derived) in [("stored", true), ("kept", true), ("hidden", true), ("plain", false)] {
+            for rest in [
+                format!("WHERE room IN (SELECT room FROM {members} WHERE member = ?)"),
+                format!("WHERE EXISTS (SELECT 1 FROM {members} b WHERE b.room = p.room AND b.member = ?)"),
+                format!("JOIN {members} b ON b.room = p.room WHERE b.member = ?"),
+            ] {
+                for kind in ["", "LIVE "] {
+                    let text = format!("{kind}SELECT p.n FROM posts p {rest}");
+                    let checked = node.queries.check_ticket_query(&me(), &ticket_query(&text)).await;
+                    let reason = checked.err().map(|error| error.to_string()).unwrap_or_default();
+                    assert_eq!(reason.contains("a removed member would keep access"), is_derived, "{text}: {reason}");
+                    assert_eq!(run(&node, &text).await.is_err(), is_derived, "{text}");
+                }
+            }
+        }
     });
 }
