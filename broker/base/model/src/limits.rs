@@ -548,7 +548,7 @@ pub const PROJECTS_PER_DEFINITION_MAX: usize = 16;
 pub const INLETS_MAX: usize = 1_000;
 /// Maximum size of an inlet's definition, including its secret.
 pub const INLET_DOCUMENT_BYTES_MAX: usize = 64 << 10;
-/// How long a partition remembers a delivery id for deduplication. These ids count towards `max.idempotency.keys`.
+/// Maximum time for which a partition remembers a delivery id. It forgets the id earlier at `max.idempotency.keys`.
 pub const INLET_ID_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 /// Default time for which an inlet's previous secret stays valid after a rotation (`old_secret_ms`).
 pub const INLET_OLD_SECRET_MS_DEFAULT: u64 = 24 * 60 * 60 * 1000;
