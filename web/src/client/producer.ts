@@ -36,6 +36,11 @@ interface RecordResult {
   problem?: Problem;
 }
 
+/** The problem of a request of which only some records are stored. */
+interface PartialFailure extends Problem {
+  records?: RecordResult[];
+}
+
 export function produce(options: ProduceOptions): Producer {
   return new Producer(options);
 }
@@ -155,7 +160,7 @@ export class Producer implements Api.Producer {
       if (answer?.status === 401 && tickets.isRenewable) {
         tickets.discard(ticket);
         if (isTicketNew && ++rejections === REJECTIONS_MAX) return answer;
-      } else if (answer && !answer.retryable) return answer;
+      } else if (answer && !answer.retryable) return (answer as PartialFailure).records ?? answer;
       this.#failed = attempt;
       await new Promise((resolve) => setTimeout(resolve, backoffMs(failures)));
       this.#failed = undefined;

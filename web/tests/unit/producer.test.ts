@@ -22,6 +22,11 @@ function serve(decide: (values: unknown[], login: string | null) => number) {
         { status },
       );
     }
+    if (status === 413) {
+      const records = values.map((value: string) => (value === 'bad' ? { problem: { status } } : {}));
+      const headers = { 'content-type': 'application/problem+json' };
+      return Response.json({ status, effect: 'partial', records }, { status, headers });
+    }
     if (status === 502) return new Response('<h1>Bad Gateway</h1>', { status });
     const problem = { status, retryable: status === 503 };
     return Response.json(problem, { status, headers: { 'content-type': 'application/problem+json' } });
@@ -135,4 +140,14 @@ test('a page that closes tries its failed batch once more, with the same key', a
   await vi.advanceTimersByTimeAsync(100);
   page.dispatchEvent(new Event('pagehide'));
   expect(requests).toEqual([requests[0], requests[0]]);
+});
+
+test('a partly stored batch reports only its failed records, and sends no stored record again', async () => {
+  serve(() => 413);
+  const onError = vi.fn();
+  const producer = produce({ ...OPTIONS, onError });
+  for (const value of ['a', 'bad', 'b']) producer.send(value);
+  await producer.close();
+  expect(requests.map(({ values }) => values)).toEqual([['a', 'bad', 'b']]);
+  expect(onError.mock.calls).toEqual([[{ status: 413 }, ['bad']]]);
 });

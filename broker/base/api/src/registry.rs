@@ -6,6 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::Placement;
+
 /// A schema to register, to look up or to compare.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
@@ -195,6 +197,37 @@ pub struct ConfluentError {
     pub error_code: u32,
     /// What has failed, and the remedy.
     pub message: String,
+    /// The result of each record, if a produce request to REST Proxy v2 stored only some.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offsets: Vec<ProxyOffset>,
+}
+
+/// Where a record was stored, or why it was not stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProxyOffset {
+    /// The partition that has the record.
+    pub partition: Option<u32>,
+    /// The record's offset; null with `acks=none`.
+    pub offset: Option<u64>,
+    /// 2 if the error is retriable, and 1 if it is not.
+    pub error_code: Option<u32>,
+    /// Why the record was not stored.
+    pub error: Option<String>,
+}
+
+impl From<&Placement> for ProxyOffset {
+    fn from(placement: &Placement) -> Self {
+        match placement {
+            Placement::Placed(placed) => {
+                Self { partition: Some(placed.partition), offset: placed.offset, ..Self::default() }
+            }
+            Placement::Failed { problem } => Self {
+                error_code: Some(if problem.retryable { 2 } else { 1 }),
+                error: Some(problem.detail.clone()),
+                ..Self::default()
+            },
+        }
+    }
 }
 
 /// The fields of Confluent's features that Levada does not have.

@@ -285,7 +285,7 @@ impl Client {
         };
         match (Problem::from_json(&body), serde_json::from_slice(&body)) {
             (Ok(problem), _) if is_problem => ClientError::Refused { problem: Box::new(problem), retry_after },
-            (_, Ok(ConfluentError { error_code, message })) => {
+            (_, Ok(ConfluentError { error_code, message, .. })) => {
                 ClientError::Registry { status: status.as_u16(), code: error_code, message, retry_after }
             }
             _ => self.unexpected(status.as_u16(), excerpt(&body)),

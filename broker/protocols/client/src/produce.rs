@@ -58,7 +58,8 @@ impl Client {
     /// Stores records with one JSON request.
     ///
     /// # Errors
-    /// See [`ClientError`]. If one record is wrong, none is stored.
+    /// See [`ClientError`]. If one record is wrong, none is stored. If only some partitions store their records, the
+    /// error has the effect `partial` and the result of each record.
     pub async fn produce(
         &self,
         topic: &str,
@@ -69,7 +70,6 @@ impl Client {
     }
 
     /// Stores records with an `Idempotency-Key`. A repeated request is stored once, and its response is a `duplicate`.
-    /// If only some partitions store their records, the response has each record's result, as it has without a key.
     ///
     /// # Errors
     /// As [`produce`](Self::produce).
@@ -116,17 +116,14 @@ impl Client {
 
     /// Sends a request that stores `count` records.
     async fn send_records(&self, request: RequestBuilder, count: usize) -> Result<ProduceAnswer, ClientError> {
-        let produced = match self.send_for_reply(request).await {
-            Ok(reply) => {
-                let is_replayed = reply.headers.contains_key(IDEMPOTENT_REPLAYED);
-                let produced: ProduceAnswer = self.parse(&reply)?;
-                ProduceAnswer { duplicate: produced.duplicate || is_replayed, ..produced }
-            }
-            Err(ClientError::Refused { problem, .. }) if !problem.members.records.is_empty() => {
-                ProduceAnswer { records: problem.members.records, duplicate: false, notes: Vec::new() }
-            }
-            Err(error) => return Err(error),
-        };
+        let reply = self.send_for_reply(request).await?;
+        let produced: ProduceAnswer = self.parse(&reply)?;
+        let duplicate = produced.duplicate || reply.headers.contains_key(IDEMPOTENT_REPLAYED);
+        self.with_count(ProduceAnswer { duplicate, ..produced }, count)
+    }
+
+    /// Checks that a response has the results of `count` records.
+    fn with_count(&self, produced: ProduceAnswer, count: usize) -> Result<ProduceAnswer, ClientError> {
         if produced.records.len() != count {
             let detail = format!("{} results for {count} records", produced.records.len());
             return Err(self.unexpected(200, detail));
@@ -138,7 +135,7 @@ impl Client {
     /// can be a `duplicate`: a retry may repeat the response to an earlier attempt, which was lost.
     ///
     /// # Errors
-    /// As [`produce`](Self::produce); the error of the last attempt if the time is over.
+    /// If no record is stored; otherwise **check the result of each record**. It is the error of the last attempt if the time is over.
     pub async fn produce_with_retries<R: Borrow<NewRecord> + Serialize>(
         &self,
         topic: &str,
@@ -151,7 +148,14 @@ impl Client {
         let mut backoff = Backoff::default();
         let mut is_first = true;
         loop {
-            let mut result = self.produce_with_key(topic, records, acks, Some(idempotency_key)).await;
+            let mut result = match self.produce_with_key(topic, records, acks, Some(idempotency_key)).await {
+                Err(ClientError::Refused { problem, .. }) if !problem.members.records.is_empty() => {
+                    let results =
+                        ProduceAnswer { records: problem.members.records, duplicate: false, notes: Vec::new() };
+                    self.with_count(results, records.len())
+                }
+                result => result,
+            };
             if let Ok(produced) = &mut result {
                 produced.duplicate &= is_first;
             }

@@ -1,6 +1,6 @@
 // Sends many records in a series of requests, with progress. A stop waits for the current request, so counts are exact.
 
-import { api, rawBody, unwrap, type Schemas } from '../../api/client';
+import { api, ApiError, rawBody, unwrap, type Schemas } from '../../api/client';
 import { Action } from '../../state/resource.svelte';
 import { encodeBody, type Draft } from './draft';
 import { sendFile, type Tally, type Upload } from './upload';
@@ -80,7 +80,12 @@ export class Sender extends Action implements Tally {
   async #sendRecords(topic: string, body: string, firstNumber: number) {
     const { records } = await unwrap(
       api.POST('/v1/topics/{topic}/records', { params: { path: { topic } }, ...rawBody(body) }),
-    );
+    ).catch((error: unknown) => {
+      // If only some records are stored, the problem has the result of each.
+      const records = ApiError.from(error).problem?.records as Schemas['Placement'][] | undefined;
+      if (!records) throw error;
+      return { records };
+    });
     this.count(records, (index) => `Record ${firstNumber + index}`);
   }
 }

@@ -244,8 +244,7 @@ pub(crate) fn results() -> ArrayBuilder {
     let result = placed_schema("The position of a stored record, or why it was not stored")
         .title(Some("RecordResult"))
         .property("problem", problem);
-    let about =
-        "The result for each record, if a request with an `Idempotency-Key` stored only some (`effect` is `partial`)";
+    let about = "The result for each record, if the request stored only some (`effect` is `partial`)";
     ArrayBuilder::new().description(Some(about)).items(RefOr::<Schema>::from(result))
 }
 

@@ -5,7 +5,7 @@ use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Uri, header};
 use levada_api::media::{JSON, PROBLEM};
-use levada_api::registry::ConfluentError;
+use levada_api::registry::{ConfluentError, ProxyOffset};
 use levada_api::{ErrorCode, Problem};
 
 use super::ProblemResponse;
@@ -38,7 +38,8 @@ impl ConfluentProblem {
     /// The error in Confluent's form.
     pub(crate) fn body(&self) -> ConfluentError {
         let error_code = self.code.unwrap_or(self.problem.status.into());
-        ConfluentError { error_code, message: self.problem.detail.clone() }
+        let offsets = self.problem.members.records.iter().map(ProxyOffset::from).collect();
+        ConfluentError { error_code, message: self.problem.detail.clone(), offsets }
     }
 }
 

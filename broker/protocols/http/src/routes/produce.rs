@@ -21,7 +21,7 @@ mod values;
 pub(crate) use intake::Intake;
 pub(crate) use lines::{Boundary, Line};
 pub(crate) use producers::producer;
-pub(crate) use response::{IDEMPOTENT_REPLAYED, failures, placements};
+pub(crate) use response::{IDEMPOTENT_REPLAYED, failures, partial_failure, placements};
 pub(crate) use skipping::{OnError, letter_of};
 pub(crate) use stored::StoreReport;
 pub(crate) use values::{Values, ValuesReader};

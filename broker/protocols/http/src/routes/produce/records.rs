@@ -99,8 +99,8 @@ struct RecordList<T> {
             (LineAnswer = "application/x-ndjson"),
         )),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
-        (status = 207, description = "Either `on_error=skip` has skipped some records, or only some partitions stored \
-            their records (see `partial`)", body = ProduceAnswer),
+        (status = 207, description = "`on_error=skip` has skipped some records, or the request has `partial=report` \
+            and only some partitions stored their records", body = ProduceAnswer),
         (status = 400, description = "The body, a parameter or a header is malformed"),
         (status = 403, description = "The topic is internal, or the producer has been fenced by a newer epoch"),
         (status = 404, description = "The topic or the transaction does not exist"),
@@ -109,9 +109,9 @@ struct RecordList<T> {
         (status = 413, description = "A record or the body is larger than its limit"),
         (status = 415, description = "The body has another media type; `Accept-Post` lists the accepted ones"),
         (status = 422, description = "A record is invalid; nothing was stored"),
-        (status = 503, description = "The broker cannot write now. With `partial=fail` or an `Idempotency-Key`, you \
-            also get this status if only some partitions fail. In that case, `effect` is `partial`, `records` has the \
-            result of each record, and a retry with the same key stores only the remaining records"),
+        (status = 503, description = "The broker cannot write now. If only some partitions fail, `effect` is \
+            `partial`, and `records` has the result of each record. A retry with the same `Idempotency-Key` stores only \
+            the remaining records; without a key, send only those"),
     )
 )]
 pub(super) async fn produce_records(
@@ -160,7 +160,7 @@ async fn produce_json(
     let acks = options::acks(&mut params)?;
     let encoding = encoding::read(&mut params)?;
     let on_error = OnError::read(&mut params, request.headers(), &target)?;
-    let partial = Partial::read(&mut params, on_error)?;
+    let partial = Partial::read(&mut params)?;
     options::finish_without_partition(params)?;
     let options = WriteOptions::read(Endpoint::WholeBody, request.headers(), acks)?;
 
@@ -236,7 +236,7 @@ async fn produce_batches(
 ) -> Result<Response, ProblemResponse> {
     let acks = options::acks(&mut params)?;
     let partition = options::partition(&mut params)?;
-    let partial = Partial::read(&mut params, OnError::Fail)?;
+    let partial = Partial::read(&mut params)?;
     params.finish()?;
     let partition = partition.ok_or_else(|| {
         Problem::new(ErrorCode::InvalidParameter, "record batches need the query parameter partition")

@@ -51,7 +51,7 @@ pub(super) fn partial<'a>(failed: impl Iterator<Item = &'a Problem> + Clone, cou
 pub(super) fn partial_by(cause: &Problem, failed: usize, count: usize) -> Problem {
     let mut detail = format!("{failed} of {count} records failed: {}", cause.detail);
     if cause.retryable {
-        detail.push_str("; send the same request again to store them");
+        detail.push_str("; send those again, or repeat the whole request if it has an idempotency key");
     }
     Problem { detail, ..cause.clone() }.effect(Effect::Partial)
 }

@@ -20,9 +20,9 @@ pub(crate) const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idem
 /// The response to a request of which only some partitions have stored their records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Partial {
-    /// 207. It is no error, because a retry without a key would store records twice.
+    /// 207, for a client that has asked for it.
     Report,
-    /// A problem, which clients retry.
+    /// A problem, because most clients take any 2xx status for a complete success.
     Fail,
 }
 
@@ -37,13 +37,13 @@ pub(super) struct RequestInfo {
 
 impl Partial {
     /// Reads `partial=`.
-    pub(super) fn read(params: &mut Params, on_error: OnError) -> Result<Self, Problem> {
+    pub(super) fn read(params: &mut Params) -> Result<Self, Problem> {
         let partial = params.value("partial", |text| match text {
             "report" => Ok(Self::Report),
             "fail" => Ok(Self::Fail),
             _ => Err("report or fail"),
         })?;
-        Ok(partial.unwrap_or(if on_error == OnError::DeadLetter { Self::Fail } else { Self::Report }))
+        Ok(partial.unwrap_or(Self::Fail))
     }
 }
 
@@ -79,7 +79,7 @@ pub(super) fn records(produced: &Produced, request: RequestInfo, notes: Vec<Stri
         return Ok((stored(request.acks), json_response(line)).into_response());
     }
     let records = placements(produced)?;
-    let failure = partial(failures(&records), records.len());
+    let failure = partial_failure(&records);
     Ok(request.respond(stored(request.acks), failure, ProduceAnswer { records, duplicate: produced.duplicate, notes }))
 }
 
@@ -140,6 +140,11 @@ pub(crate) fn placements(produced: &Produced) -> Result<Vec<Placement>, Problem>
         Err(error) => Placement::Failed { problem: Box::new(append(error)) },
     });
     Ok(placements.collect())
+}
+
+/// The problem of a request with these results, if any record has failed. It does not have the results.
+pub(crate) fn partial_failure(records: &[Placement]) -> Option<Problem> {
+    partial(failures(records), records.len())
 }
 
 /// The problems among the results of records.

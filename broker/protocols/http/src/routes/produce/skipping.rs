@@ -37,9 +37,9 @@ pub(super) struct OnErrorParams {
     /// does the same with an unreadable body. Cannot be combined with `Producer-Sequence` or `Expected-Offset`. At
     /// `/records`, it is available only for JSON
     on_error: Option<String>,
-    /// The status to return if only some partitions store their records: `report` returns 207, and `fail` returns 503.
-    /// With `on_error=dead-letter`, the default is `fail`. With an `Idempotency-Key`, the status is always 503. Not
-    /// available for NDJSON at `/records`
+    /// The response if only some partitions store their records. `fail` (the default) returns an error whose `records`
+    /// has the result of each record, and `report` returns the same list with the status 207. A request with an
+    /// `Idempotency-Key` always fails. Not available for NDJSON at `/records`
     partial: Option<String>,
 }
 

@@ -90,8 +90,8 @@ use reading::ReadingParams;
         (status = 200, description = "The records are stored, by this request or an earlier one (see `duplicate` and \
             `Idempotent-Replayed`)", body = ProduceAnswer),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
-        (status = 207, description = "Either `on_error=skip` has skipped some records, or only some partitions stored \
-            their records (see `partial`)", body = ProduceAnswer),
+        (status = 207, description = "`on_error=skip` has skipped some records, or the request has `partial=report` \
+            and only some partitions stored their records", body = ProduceAnswer),
         (status = 400, description = "A parameter or header is malformed"),
         (status = 403, description = "The topic is internal, or the producer has been fenced by a newer epoch"),
         (status = 404, description = "The topic or the transaction does not exist"),
@@ -101,9 +101,9 @@ use reading::ReadingParams;
         (status = 415, description = "The broker cannot read values from the body's media type or encoding"),
         (status = 422, description = "A value is unreadable or invalid (see `line`), or the body contains no values; \
             nothing was stored"),
-        (status = 503, description = "The broker cannot write now. With `partial=fail` or an `Idempotency-Key`, you \
-            also get this status if only some partitions fail. In that case, `effect` is `partial`, `records` has the \
-            result of each record, and a retry with the same key stores only the remaining records"),
+        (status = 503, description = "The broker cannot write now. If only some partitions fail, `effect` is \
+            `partial`, and `records` has the result of each record. A retry with the same `Idempotency-Key` stores only \
+            the remaining records; without a key, send only those"),
     )
 )]
 pub(super) async fn produce_values(
@@ -122,7 +122,7 @@ pub(super) async fn produce_values(
     if on_error != OnError::DeadLetter {
         reader.check_type()?;
     }
-    let partial = Partial::read(&mut params, on_error)?;
+    let partial = Partial::read(&mut params)?;
     params.finish()?;
     // The reader adds the trace and the digest to each portion.
     let WriteOptions { acks, once, expected_offset, trace: _ } =

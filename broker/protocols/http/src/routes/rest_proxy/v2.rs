@@ -4,8 +4,9 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
+use levada_api::registry::ProxyOffset;
 use levada_api::{AcksWord, ErrorCode, InvalidRecords, Problem, strict};
-use levada_engine::{Encoding, Idempotence, Input, ProduceError, ProduceRecord};
+use levada_engine::{Encoding, Input, ProduceError, ProduceRecord};
 use levada_model::limits::REQUEST_RECORDS_MAX;
 use levada_model::{PartitionIndex, Record, RecordPart, SchemaChoice, SchemaId, SchemaType, WireFormat, json};
 use serde::{Deserialize, Serialize};
@@ -18,11 +19,10 @@ use super::parts::{ProxyFormat, checked, invalid, number};
 use super::schemas::{Selection, SubjectChoice, SubjectNameStrategy, VersionChoice, choice};
 use super::{common_code, missing_partition};
 use crate::problems::produce;
-use crate::rejections::Causes;
 use crate::request::{PartitionPath, TopicPath, content_type, read_json, unsupported_media_type};
 use crate::response::{ConfluentProblem, to_line};
 use crate::routes::produce::options::{self, Endpoint, WriteOptions};
-use crate::routes::produce::{IDEMPOTENT_REPLAYED, Target, placements};
+use crate::routes::produce::{IDEMPOTENT_REPLAYED, Target, partial_failure, placements};
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, EngineCall};
 
@@ -109,20 +109,11 @@ struct ProxyOffsets {
     value_schema_id: Option<u32>,
 }
 
-/// Where a record was stored, or why it was not stored.
-#[derive(Default, Serialize, ToSchema)]
-struct ProxyOffset {
-    partition: Option<u32>,
-    offset: Option<u64>,
-    /// 2 if the error is retriable, and 1 if it is not.
-    error_code: Option<u32>,
-    error: Option<String>,
-}
-
 /// Produce records (Confluent REST Proxy v2)
 ///
 /// Set `Content-Type` to `application/vnd.kafka.FORMAT.v2+json`, where `FORMAT` is `binary` (base64), `json`, `avro`,
-/// `protobuf` or `jsonschema`. If any record is invalid, none is stored.
+/// `protobuf` or `jsonschema`. If any record is invalid, none is stored. If only some partitions store their records,
+/// the request fails, and the error has `offsets`.
 #[utoipa::path(
     post,
     path = "/topics/{topic}",
@@ -142,7 +133,7 @@ struct ProxyOffset {
         (ProxyRecords = "application/vnd.kafka.v2+json"),
     )),
     responses(
-        (status = 200, description = "The result of each record", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
+        (status = 200, description = "All records are stored", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
         (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist; \
             404: the transaction does not exist"),
         (status = 409, description = "The schema is not compatible with its subject, the sequence is out of order, \
@@ -185,7 +176,7 @@ pub(super) async fn produce_to_topic(
         (ProxyRecords = "application/vnd.kafka.v2+json"),
     )),
     responses(
-        (status = 200, description = "The result of each record", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
+        (status = 200, description = "All records are stored", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
         (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist; \
             404: the transaction does not exist"),
         (status = 409, description = "The schema is not compatible with its subject, the sequence is out of order, \
@@ -218,7 +209,6 @@ async fn store(
     let acks = options::acks_in_proxy_query(request.uri().query().unwrap_or_default());
     let options = WriteOptions::read(Endpoint::WholeBody, request.headers(), acks)?;
     let has_key = options.once.is_key();
-    let is_conditional = options.once != Idempotence::No || options.expected_offset.is_some();
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let wire = target.engine.wire_format(&target.who, &target.topic).await.map_err(refusal)?;
     let read = read_json(request, state, move |body| {
@@ -238,30 +228,13 @@ async fn store(
     let encoding = Encoding { all: schemas, input: Input::RestProxy, ..Encoding::default() }.shared();
     let request = options.into_request(records, encoding);
     let produced = target.engine.produce(&target.who, &target.topic, request).await.map_err(refusal)?;
-    // REST Proxy responds with 200 even if no record is stored. A client that sets a condition expects its status.
-    if is_conditional {
-        placements(&produced).map_err(with_code)?;
+    // Confluent responds with 200 even if no record is stored, which most clients take for a success.
+    let records = placements(&produced).map_err(with_code)?;
+    if let Some(problem) = partial_failure(&records) {
+        return Err(with_code(problem.with(|members| members.records = records)));
     }
-    let mut causes = Causes::default();
-    let offsets = produced.records.into_iter().map(|result| match result {
-        Ok(placed) => ProxyOffset {
-            partition: Some(placed.partition.0),
-            offset: placed.offset.map(|offset| offset.0),
-            ..ProxyOffset::default()
-        },
-        Err(error) => {
-            let problem = produce::append(&error);
-            causes.add(&problem);
-            let Problem { retryable, detail, .. } = problem;
-            ProxyOffset {
-                error_code: Some(if retryable { 2 } else { 1 }),
-                error: Some(detail),
-                ..ProxyOffset::default()
-            }
-        }
-    });
-    let answer = ProxyOffsets { offsets: offsets.collect(), key_schema_id, value_schema_id };
-    state.note_rejections(&target.topic, causes);
+    let offsets = records.iter().map(ProxyOffset::from).collect();
+    let answer = ProxyOffsets { offsets, key_schema_id, value_schema_id };
     let mut response = ([(CONTENT_TYPE, V2)], to_line(&answer)).into_response();
     if produced.duplicate && has_key {
         response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static("true"));

@@ -14,7 +14,7 @@ use crate::problems::{produce, topic_at};
 use crate::rejections::Causes;
 use crate::request::{memory_full, transaction_handle};
 use crate::routes::produce::options::{Trace, WriteOptions, engine_acks};
-use crate::routes::produce::{encoding, failures, placements};
+use crate::routes::produce::{encoding, failures, partial_failure, placements};
 use crate::state::AppState;
 
 /// A produce that the engine is storing, or that was rejected.
@@ -57,7 +57,10 @@ pub(super) async fn begin(
         let response = match placements(&accepted.produced().await) {
             Ok(records) => {
                 note(&state, &topic, failures(&records).collect());
-                ServerFrame::Produced { id, records }
+                match partial_failure(&records) {
+                    Some(problem) => error_frame(id, problem.with(|members| members.records = records)),
+                    None => ServerFrame::Produced { id, records },
+                }
             }
             Err(problem) => {
                 note(&state, &topic, Causes::of(&problem));

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::{count, produce, topic};
 use crate::contract::Contract;
 use crate::harness::{Answer, Harness};
+use crate::ws::client::Client;
 
 /// The keys of these values belong to both partitions.
 pub(crate) const VALUES: &str = r#"[{"id":"a"},{"id":"b"},{"id":"c"},{"id":"d"},{"id":"e"},{"id":"f"}]"#;
@@ -95,26 +96,33 @@ async fn with_a_key_a_partial_failure_is_an_error_whose_retry_stores_the_rest() 
 }
 
 #[tokio::test]
-async fn without_a_key_a_partial_failure_is_207_and_lines_that_cannot_be_stored_now_are_503() {
+async fn without_a_key_a_partial_failure_is_503_with_each_result_and_so_are_lines_that_cannot_be_stored_now() {
     let Damaged { harness, .. } = Damaged::start(Arc::new(Contract::load())).await;
-    produce(&harness, "t", r#"{"records":[{"value":1,"partition":0},{"value":2,"partition":1}]}"#).await.expect(207);
+    let records = r#"{"records":[{"value":1,"partition":0},{"value":2,"partition":1}]}"#;
+    let problem = produce(&harness, "t", records).await.expect(503).json();
+    assert_eq!((&problem["effect"], &problem["records"][0]["offset"]), (&json!("partial"), &json!(1)));
+    assert_eq!(problem["records"][1]["problem"]["code"], "partition-unavailable");
     let lines = "x\n{\"value\":1,\"partition\":1}\n";
     let answer = harness.body(Method::POST, "/v1/topics/t/records", "application/x-ndjson", lines).await;
     assert_eq!(answer.expect(503).code(), "partition-unavailable");
 }
 
 #[tokio::test]
-async fn a_sender_that_reads_only_the_status_can_ask_for_503_and_the_topic_names_the_cause() {
+async fn only_a_sender_that_asks_for_a_report_gets_207_and_the_topic_names_the_cause() {
     let Damaged { harness, .. } = Damaged::start(Arc::new(Contract::load())).await;
-    for (query, status) in
-        [("", 207), ("partial=fail", 503), ("on_error=skip&partial=fail", 503), ("on_error=dead-letter", 503)]
-    {
+    for (query, status) in [
+        ("partial=report", 207),
+        ("", 503),
+        ("partial=fail", 503),
+        ("on_error=skip", 503),
+        ("on_error=dead-letter", 503),
+    ] {
         let path = format!("/v1/topics/t/values?key_pointer=/id&{query}");
         let answer = harness.body(Method::POST, &path, "application/json", VALUES).await.expect(status).json();
         assert_eq!(answer["effect"] == "partial", status == 503, "{answer}");
     }
     let cause = &harness.get("/v1/topics/t").await.expect(200).json()["rejected_writes"][0];
-    assert_eq!((&cause["code"], &cause["count"]), (&json!("partition-unavailable"), &json!(4)));
+    assert_eq!((&cause["code"], &cause["count"]), (&json!("partition-unavailable"), &json!(5)));
 }
 
 #[tokio::test]
@@ -126,4 +134,24 @@ async fn the_retry_of_a_partial_write_with_dead_letters_stores_only_the_rest() {
     let harness = damaged.restored().await;
     send_with_key(&harness, "records?on_error=dead-letter", BODY).await.expect(200);
     assert_eq!((count(&harness, "t").await, count(&harness, "t.dead-letter").await), (2 + 2, 2));
+}
+
+#[tokio::test]
+async fn rest_proxy_fails_a_partial_write_and_lists_each_result() {
+    const V2: &str = "application/vnd.kafka.json.v2+json";
+    let Damaged { harness, .. } = Damaged::start(Arc::new(Contract::load())).await;
+    let records = r#"{"records":[{"value":1,"partition":0},{"value":2,"partition":1}]}"#;
+    let error = harness.body(Method::POST, "/topics/t", V2, records).await.expect(503).json();
+    assert_eq!([&error["error_code"], &error["offsets"][0]["offset"], &error["offsets"][1]["error_code"]], [503, 1, 2]);
+    harness.body(Method::POST, "/topics/t/partitions/1", V2, r#"{"records":[{"value":3}]}"#).await.expect(503);
+}
+
+#[tokio::test]
+async fn a_partial_write_over_a_websocket_gets_an_error_with_each_result() {
+    let Damaged { harness, .. } = Damaged::start(Arc::new(Contract::load())).await;
+    let mut socket = Client::open(&harness).await;
+    let records = json!([{ "value": 1, "partition": 0 }, { "value": 2, "partition": 1 }]);
+    socket.send(json!({ "type": "produce", "id": 1, "topic": "t", "records": records })).await;
+    let problem = &socket.expect("error").await["problem"];
+    assert_eq!((&problem["effect"], &problem["records"][0]["offset"]), (&json!("partial"), &json!(1)));
 }

@@ -53,12 +53,16 @@ async fn some_records_fail(harness: &Harness) {
     };
     let body = [of(0), of(5)].concat();
     let media = "application/vnd.levada.record-batch";
-    let mixed = harness.body(Method::POST, &format!("{RECORDS}?partition=1"), media, body).await.expect(207).json();
+    let mixed = harness
+        .body(Method::POST, &format!("{RECORDS}?partition=1&partial=report"), media, body)
+        .await
+        .expect(207)
+        .json();
     assert_eq!(mixed["records"][0]["partition"], 1);
     assert_eq!(mixed["records"][1]["problem"]["code"], "out-of-order-sequence");
     let damaged = Damaged::start(Arc::clone(&harness.contract)).await.harness;
     damaged
-        .body(Method::POST, "/v1/topics/t/values?key_pointer=/id", "application/json", partial::VALUES)
+        .body(Method::POST, "/v1/topics/t/values?key_pointer=/id&partial=report", "application/json", partial::VALUES)
         .await
         .expect(207);
 }
