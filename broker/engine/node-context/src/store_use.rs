@@ -43,6 +43,9 @@ impl Context {
         new: &BTreeMap<String, Value>,
     ) -> Result<TopicConfig, TopicError> {
         let config = TopicConfig::check_change(old, new)?;
+        if config.table.as_ref().is_some_and(|table| table.schema.has_decimals()) && old != Some(new) {
+            self.metadata.image().nodes.require_upgrade("decimal columns of Iceberg tables")?;
+        }
         let turned_on = if config.tier.is_some() && !old.is_some_and(TierConfig::is_on) {
             TierConfig::ENABLE
         } else if config.table.is_some() && !old.is_some_and(TableConfig::is_on) {

@@ -102,6 +102,14 @@ pub fn column_takes(column: ColumnType, shape: &Shape) -> bool {
         | (ColumnType::Number, Shape::Int | Shape::Long | Shape::Decimal { .. })
         | (ColumnType::Integer, Shape::Decimal { precision: ..=18, scale: 0 })
         | (ColumnType::DateTime, Shape::Long | Shape::Date) => true,
+        (ColumnType::Number | ColumnType::Decimal { .. }, Shape::Connect(_))
+            if let ColumnType::Decimal { precision, scale } = column_type(shape) =>
+        {
+            column_takes(column, &Shape::Decimal { precision: precision.into(), scale: scale.into() })
+        }
+        (ColumnType::Decimal { precision: own_precision, scale: own_scale }, Shape::Decimal { precision, scale }) => {
+            *scale <= own_scale.into() && precision.saturating_sub(*scale) <= (own_precision - own_scale).into()
+        }
         _ => column == column_type(shape),
     }
 }
@@ -110,7 +118,7 @@ pub fn column_takes(column: ColumnType, shape: &Shape) -> bool {
 pub fn wanted_by(column: ColumnType) -> Wanted {
     match column {
         ColumnType::DateTime | ColumnType::Date => Wanted::Time,
-        ColumnType::Number => Wanted::Number,
+        ColumnType::Number | ColumnType::Decimal { .. } => Wanted::Number,
         _ => Wanted::Stored,
     }
 }
@@ -120,11 +128,17 @@ fn column_type(shape: &Shape) -> ColumnType {
     match shape {
         Shape::Boolean => ColumnType::Boolean,
         Shape::Int | Shape::Long => ColumnType::Integer,
-        Shape::Double | Shape::Decimal { precision: ..=f64::DIGITS, .. } => ColumnType::Number,
+        Shape::Double => ColumnType::Number,
+        Shape::Decimal { precision, scale } => {
+            ColumnType::decimal((*precision).into(), (*scale).into()).unwrap_or(ColumnType::Json)
+        }
         Shape::String | Shape::Bytes | Shape::Time => ColumnType::String,
         Shape::Timestamp => ColumnType::DateTime,
         Shape::Date => ColumnType::Date,
         Shape::Connect(connect) => match connect.kind {
+            ConnectType::Decimal(scale) if let Some(decimal) = connect_decimal(scale.into(), &connect.column) => {
+                decimal
+            }
             // Its JSON text would be base64. A row whose double is not exact keeps its value.
             ConnectType::Decimal(_) | ConnectType::VariableDecimal => ColumnType::Number,
             ConnectType::Time(_) => ColumnType::Integer,
@@ -132,6 +146,13 @@ fn column_type(shape: &Shape) -> ColumnType {
         },
         _ => ColumnType::Json,
     }
+}
+
+/// The column for a decimal of Kafka Connect, which need not declare a precision.
+fn connect_decimal(scale: i64, declared: &Shape) -> Option<ColumnType> {
+    let precision_max = ColumnType::PRECISION_MAX.into();
+    let precision = if let Shape::Decimal { precision, .. } = declared { *precision } else { precision_max };
+    ColumnType::decimal(precision.min(precision_max).into(), scale.try_into().ok()?)
 }
 
 fn short(name: &str) -> String {

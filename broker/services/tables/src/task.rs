@@ -16,8 +16,8 @@ use levada_engine::{EngineHandle, TableColumns, Topic, Wanted, value_versions, w
 use levada_iceberg::{Change, DataWriter, Table, VERSION_HINT, version_hint};
 use levada_metadata::{Applied, Command, TableCommit, TableRow, TopicImage};
 use levada_model::{
-    DecodedSchemas, Offset, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, Timestamp, TopicConfig, TopicId,
-    TopicName,
+    DecodedSchemas, Offset, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, TableSchema, Timestamp,
+    TopicConfig, TopicId, TopicName,
 };
 use levada_object_store::{STORE_BACKOFF, names};
 use levada_threads::{boxed, random_id};
@@ -230,7 +230,7 @@ impl Task {
     /// Gives the table the columns of the setting, and those of the subject if it follows one.
     async fn set_columns(&mut self, Round { config, folder, .. }: &Round, table: &mut Table) {
         if !config.follows_subject {
-            return table.set_schema(&config.schema);
+            return table.set_schema(&self.readable_by_all_nodes(&config.schema));
         }
         let registry = self.engine.image().registry.clone();
         let versions = value_versions(&registry, &self.name);
@@ -244,8 +244,13 @@ impl Task {
             }
         };
         table.keep_columns();
-        table.set_schema(&columns.schema);
+        table.set_schema(&self.readable_by_all_nodes(&columns.schema));
         self.columns = Some((versions, columns));
+    }
+
+    /// A node of the previous release can take the task over, and knows no decimal column.
+    fn readable_by_all_nodes(&self, schema: &TableSchema) -> TableSchema {
+        if self.engine.image().nodes.is_upgraded() { schema.clone() } else { schema.without_decimals() }
     }
 
     /// Reads, writes the files, and proposes the commit. Returns false if there was nothing to commit.

@@ -15,7 +15,7 @@ const STEP_ROWS: usize = 256;
 pub(crate) enum Cell<'a> {
     Null,
     Boolean(bool),
-    /// An int, a long, or a time in microseconds.
+    /// An int, a long, a time in microseconds, or the digits of a short decimal.
     Integer(i64),
     Double(f64),
     Bytes(&'a [u8]),
@@ -59,7 +59,7 @@ impl Column {
         size_of_val(&self.levels[..]) + size_of_val(&self.numbers[..]) + self.bytes.len()
     }
 
-    pub(crate) fn write(mut self, writer: &mut ColumnWriter<'_>) -> Result<()> {
+    pub(crate) fn write(self, writer: &mut ColumnWriter<'_>) -> Result<()> {
         match writer {
             ColumnWriter::BoolColumnWriter(writer) => self.write_as(writer, |number| number == 1),
             ColumnWriter::Int32ColumnWriter(writer) => self.write_as(writer, |number| number as i32),
@@ -67,13 +67,8 @@ impl Column {
             ColumnWriter::DoubleColumnWriter(writer) => {
                 self.write_as(writer, |bits| f64::from_bits(bits.cast_unsigned()))
             }
-            ColumnWriter::ByteArrayColumnWriter(writer) => {
-                let bytes = Bytes::from(std::mem::take(&mut self.bytes));
-                let mut start = 0;
-                self.write_as(writer, |end| {
-                    ByteArray::from(bytes.slice(std::mem::replace(&mut start, end as usize)..end as usize))
-                })
-            }
+            ColumnWriter::ByteArrayColumnWriter(writer) => self.write_bytes(writer),
+            ColumnWriter::FixedLenByteArrayColumnWriter(writer) => self.write_bytes(writer),
             _ => Err(unknown_type()),
         }
     }
@@ -86,8 +81,19 @@ impl Column {
             ColumnReader::Int64ColumnReader(reader) => self.read_as(reader, |value| Cell::Integer(*value)),
             ColumnReader::DoubleColumnReader(reader) => self.read_as(reader, |value| Cell::Double(*value)),
             ColumnReader::ByteArrayColumnReader(reader) => self.read_as(reader, |value| Cell::Bytes(value.data())),
+            ColumnReader::FixedLenByteArrayColumnReader(reader) => {
+                self.read_as(reader, |value| Cell::Bytes(value.data()))
+            }
             _ => Err(unknown_type()),
         }
+    }
+
+    fn write_bytes<T: DataType<T: From<ByteArray>>>(mut self, writer: &mut ColumnWriterImpl<'_, T>) -> Result<()> {
+        let bytes = Bytes::from(std::mem::take(&mut self.bytes));
+        let mut start = 0;
+        self.write_as(writer, |end| {
+            ByteArray::from(bytes.slice(std::mem::replace(&mut start, end as usize)..end as usize)).into()
+        })
     }
 
     fn write_as<T: DataType>(

@@ -7,10 +7,13 @@ use std::borrow::Cow;
 use std::io::Write as _;
 
 use levada_model::json::{self, Member};
-use levada_model::{Counting, ExactTime, IntegerError, Number, TimeDoubt, TimeReading, parse_boolean, parse_integer};
+use levada_model::{
+    Counting, ExactTime, IntegerError, Number, TimeDoubt, TimeReading, decimal, parse_boolean, parse_integer,
+};
+use parquet::basic::Type as Physical;
 
 use crate::column::{Cell, Column};
-use crate::schema::{Field, FieldType};
+use crate::schema::{Decimal, Field, FieldType};
 
 /// The number of decimal digits that a double always preserves.
 const DOUBLE_DIGITS: usize = f64::DIGITS as usize;
@@ -34,6 +37,7 @@ pub(crate) fn push_member(field: &Field, member: &str, is_decoded: bool, column:
     let text = text_of(member);
     let trimmed = text.trim();
     let mut doubt = None;
+    let unscaled_bytes;
     let converted = match field.kind {
         // Half of a surrogate pair has become U+FFFD.
         FieldType::String | FieldType::Binary => Ok((Cell::Bytes(text.as_bytes()), !has_replacement(&text))),
@@ -46,6 +50,13 @@ pub(crate) fn push_member(field: &Field, member: &str, is_decoded: bool, column:
         FieldType::Double => {
             double(trimmed).map(|(number, is_exact)| (Cell::Double(number), is_exact && !is_padded(trimmed)))
         }
+        FieldType::Decimal(decimal) => match unscaled(trimmed, decimal) {
+            Ok(number) if field.kind.physical() == Physical::FIXED_LEN_BYTE_ARRAY => {
+                unscaled_bytes = number.to_be_bytes();
+                Ok((Cell::Bytes(&unscaled_bytes[size_of::<i128>() - decimal.size_bytes()..]), !is_padded(trimmed)))
+            }
+            number => number.map(|number| (Cell::Integer(number as i64), !is_padded(trimmed))),
+        },
         FieldType::Timestamptz => time(trimmed, &mut doubt).map(|(us, is_exact)| (Cell::Integer(us), is_exact)),
         FieldType::Date => date(trimmed, &mut doubt).map(|(days, is_exact)| (Cell::Integer(days), is_exact)),
     };
@@ -71,6 +82,15 @@ pub(crate) fn double(text: &str) -> Result<(f64, bool), String> {
     let mut shortest = [b'e'; 32];
     write!(&mut shortest[..], "{value:e}").expect("a double has at most 24 characters");
     Ok((value, significant_digits(text.as_bytes()).eq(significant_digits(&shortest))))
+}
+
+/// The number times ten to the power of the scale. It fails if the decimal cannot hold the number exactly.
+fn unscaled(text: &str, Decimal { precision, scale }: Decimal) -> Result<i128, String> {
+    Number::parse(text).ok_or("expected a number")?;
+    let bytes = decimal::parse(text.trim_prefix('+'), precision.into(), scale.into());
+    let bytes = bytes.map_err(|error| format!("it {error}"))?;
+    let sign = -i128::from(bytes[0] >= 0x80);
+    Ok(bytes.iter().fold(sign, |number, byte| number << 8 | i128::from(*byte)))
 }
 
 /// The microseconds since 1970 of a date, or of a number of milliseconds.

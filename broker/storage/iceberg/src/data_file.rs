@@ -130,7 +130,7 @@ impl FileBuilder {
 }
 
 /// The rows of a data file, to check it without an engine. Bytes are given as lossy text, times in microseconds, dates
-/// in days, and NaN and the infinities as text.
+/// in days, and decimals, NaN and the infinities as text.
 ///
 /// # Errors
 /// If the file is damaged.

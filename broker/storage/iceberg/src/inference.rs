@@ -105,7 +105,7 @@ impl Inference {
 impl Seen {
     fn into_column(self, present: &TableSchema) -> TableColumn {
         if let Some(column) = present.column(&self.name)
-            && self.kind.is_none_or(|kind| column.kind.widen(kind) == column.kind)
+            && self.kind.is_none_or(|kind| takes(column.kind, kind))
         {
             return column.clone();
         }
@@ -116,6 +116,12 @@ impl Seen {
         };
         TableColumn { name: self.name, kind }
     }
+}
+
+/// Whether a column that the table has takes values of this type.
+fn takes(column: ColumnType, kind: ColumnType) -> bool {
+    column.widen(kind) == column
+        || matches!((column, kind), (ColumnType::Decimal { .. }, ColumnType::Integer | ColumnType::Number))
 }
 
 /// Returns the column type for a JSON value, or `None` for null.

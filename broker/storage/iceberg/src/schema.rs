@@ -57,6 +57,16 @@ pub(crate) enum FieldType {
     Timestamptz,
     String,
     Binary,
+    #[serde(untagged)]
+    Decimal(Decimal),
+}
+
+/// Iceberg's `decimal(P, S)`.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct Decimal {
+    pub(crate) precision: u8,
+    pub(crate) scale: u8,
 }
 
 impl Schema {
@@ -118,6 +128,7 @@ impl Field {
             FieldType::Boolean => ColumnType::Boolean,
             FieldType::Int | FieldType::Long => ColumnType::Integer,
             FieldType::Double => ColumnType::Number,
+            FieldType::Decimal(Decimal { precision, scale }) => ColumnType::Decimal { precision, scale },
             FieldType::Date => ColumnType::Date,
             FieldType::Timestamptz => ColumnType::DateTime,
             FieldType::String | FieldType::Binary => ColumnType::String,
@@ -125,12 +136,17 @@ impl Field {
     }
 
     /// JSON text takes each value, so such a column stays. Earlier releases gave it to more forms of a schema, such as
-    /// `$ref`. They gave text to a date, and that stays too.
+    /// `$ref`. They gave text to a date and a double to a decimal, and those stay too.
     fn is_for(&self, column: &TableColumn) -> bool {
         let own = self.column_type();
         self.name == column.name
             && (own == column.kind
-                || matches!((own, column.kind), (ColumnType::Json, _) | (ColumnType::String, ColumnType::Date)))
+                || matches!(
+                    (own, column.kind),
+                    (ColumnType::Json, _)
+                        | (ColumnType::String, ColumnType::Date)
+                        | (ColumnType::Number, ColumnType::Decimal { .. })
+                ))
     }
 
     fn to_parquet(&self) -> Result<TypePtr> {
@@ -138,12 +154,21 @@ impl Field {
             FieldType::Timestamptz => Some(LogicalType::timestamp(true, TimeUnit::MICROS)),
             FieldType::Date => Some(LogicalType::Date),
             FieldType::String => Some(LogicalType::String),
+            FieldType::Decimal(Decimal { precision, scale }) => {
+                Some(LogicalType::decimal(scale.into(), precision.into()))
+            }
             _ => None,
         };
-        let field = Type::primitive_type_builder(&self.name, self.kind.physical())
+        let mut field = Type::primitive_type_builder(&self.name, self.kind.physical())
             .with_logical_type(logical)
             .with_repetition(if self.required { Repetition::REQUIRED } else { Repetition::OPTIONAL })
             .with_id(Some(self.id));
+        if let FieldType::Decimal(decimal) = self.kind {
+            field = field.with_precision(decimal.precision.into()).with_scale(decimal.scale.into());
+            if self.kind.physical() == Physical::FIXED_LEN_BYTE_ARRAY {
+                field = field.with_length(decimal.size_bytes() as i32);
+            }
+        }
         Ok(field.build()?.into())
     }
 }
@@ -152,8 +177,9 @@ impl FieldType {
     pub(crate) fn physical(self) -> Physical {
         match self {
             Self::Boolean => Physical::BOOLEAN,
-            Self::Int | Self::Date => Physical::INT32,
-            Self::Long | Self::Timestamptz => Physical::INT64,
+            Self::Int | Self::Date | Self::Decimal(Decimal { precision: ..=9, .. }) => Physical::INT32,
+            Self::Long | Self::Timestamptz | Self::Decimal(Decimal { precision: ..=18, .. }) => Physical::INT64,
+            Self::Decimal(_) => Physical::FIXED_LEN_BYTE_ARRAY,
             Self::Double => Physical::DOUBLE,
             Self::String | Self::Binary => Physical::BYTE_ARRAY,
         }
@@ -164,9 +190,36 @@ impl FieldType {
             ColumnType::String | ColumnType::Json => Self::String,
             ColumnType::Integer => Self::Long,
             ColumnType::Number => Self::Double,
+            ColumnType::Decimal { precision, scale } => Self::Decimal(Decimal { precision, scale }),
             ColumnType::Boolean => Self::Boolean,
             ColumnType::Date => Self::Date,
             ColumnType::DateTime => Self::Timestamptz,
+        }
+    }
+}
+
+impl Decimal {
+    /// The fewest bytes that hold each of its values in two's complement.
+    pub(crate) fn size_bytes(self) -> usize {
+        let bits = (10_u128.pow(self.precision.into()) - 1).ilog2() + 2;
+        bits.div_ceil(8) as usize
+    }
+}
+
+impl From<Decimal> for String {
+    fn from(Decimal { precision, scale }: Decimal) -> Self {
+        format!("decimal({precision}, {scale})")
+    }
+}
+
+impl TryFrom<String> for Decimal {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let numbers = text.strip_circumfix("decimal(", ")").and_then(|numbers| numbers.split_once(", "));
+        match numbers.and_then(|(precision, scale)| ColumnType::decimal(precision.parse().ok()?, scale.parse().ok()?)) {
+            Some(ColumnType::Decimal { precision, scale }) => Ok(Self { precision, scale }),
+            _ => Err("expected the type of a column"),
         }
     }
 }

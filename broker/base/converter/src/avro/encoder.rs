@@ -18,7 +18,7 @@ use uuid::Uuid;
 use self::stored::{History, Stored};
 use super::Avro;
 use super::decoder::{decode, deeper};
-use super::types::{Field, Fixed, JsonKind, Record, Type, TypeId, list};
+use super::types::{Decimal, Field, Fixed, JsonKind, Record, Type, TypeId, list};
 use crate::error::{Mismatch, shorten};
 use crate::scalars::{SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, write_decimal, write_float};
 use crate::time::Time;
@@ -94,8 +94,6 @@ enum Doubt {
     Unit(Time, TimeDoubt),
     /// Several branches of a union fit, and the value may have lost its own.
     Branch,
-    /// The bytes of a decimal read as a number.
-    DecimalInQuotes,
 }
 
 /// Returns the first doubt about a part of the value.
@@ -144,10 +142,6 @@ impl Doubt {
                 "the value fits several branches of the union, and its own is not known here: name the branch, as in \
                  {\"shop.Order\": {…}}, or give the branches a field that tells them apart",
             ),
-            (None, Self::DecimalInQuotes) => Mismatch::new(format!(
-                "the string {} is read as the decimal's bytes, as in Avro's own JSON: to store that number, send it without quotes",
-                shorten(json)
-            )),
         }
     }
 }
@@ -258,12 +252,12 @@ impl<'a> Encoder<'a> {
             }
             (Some(text), decimal) if self.has_latin_1() => {
                 let bytes: Option<Vec<u8>> = text.chars().map(|char| char.try_into().ok()).collect();
-                if let (Some(bytes), Some(_)) = (&bytes, decimal) {
+                if let (Some(bytes), Some(decimal)) = (&bytes, decimal) {
                     // Readers get an error for too many digits.
-                    write_decimal(bytes, 0, &mut Vec::new())?;
-                    // One or two bytes are often digits by chance.
-                    if text.len() > 2 && Number::parse(&text).is_some() {
-                        self.note_doubt(json, Doubt::DecimalInQuotes);
+                    let mut unscaled = Vec::new();
+                    write_decimal(bytes, 0, &mut unscaled)?;
+                    if self.form != Form::Default {
+                        check_quoted_decimal(json, &unscaled, decimal)?;
                     }
                 }
                 bytes
@@ -503,4 +497,19 @@ fn has_same_digits(one: &[u8], other: &[u8]) -> bool {
             _ => (),
         }
     }
+}
+
+/// Checks a decimal that is a string with one character for each byte. `unscaled` has the digits of these bytes.
+fn check_quoted_decimal(json: &str, unscaled: &[u8], decimal: Decimal) -> Result<(), Mismatch> {
+    // With an escape, such as `"\u0035"`, the sender surely means bytes.
+    let text = json.trim_matches('"').trim();
+    let is_formatted = text.len() > 2 && text.bytes().all(|byte| byte.is_ascii_digit() || b"+-., ".contains(&byte));
+    let rule = if json == r#""""# || is_formatted || Number::parse(text).is_some() {
+        "would be read as the bytes of a decimal, as in Avro's own JSON".to_owned()
+    } else if unscaled.iter().filter(|byte| byte.is_ascii_digit()).count() > decimal.precision as usize {
+        format!("has the bytes of a decimal with more than {} digits", decimal.precision)
+    } else {
+        return Ok(());
+    };
+    Err(Mismatch::new(format!("the string {} {rule}: send the number without quotes", shorten(json))))
 }

@@ -33,6 +33,13 @@ pub enum ColumnType {
     Integer,
     /// `number`, as a double.
     Number,
+    /// `number` with the format `decimal`, a `precision` and a `scale`.
+    Decimal {
+        /// The maximum number of digits, from 1 to 38.
+        precision: u8,
+        /// The number of digits after the point, at most the precision.
+        scale: u8,
+    },
     /// `boolean`.
     Boolean,
     /// `string` with the format `date-time`.
@@ -141,6 +148,23 @@ impl TableSchema {
         missing.map(|column| column.name.clone()).collect()
     }
 
+    /// Whether a column is a decimal.
+    pub fn has_decimals(&self) -> bool {
+        self.columns.iter().any(|column| matches!(column.kind, ColumnType::Decimal { .. }))
+    }
+
+    /// Returns the schema with doubles for decimals. The previous release cannot read a table with a decimal column.
+    #[must_use]
+    pub fn without_decimals(&self) -> Self {
+        let mut columns = self.columns.clone();
+        for column in &mut columns {
+            if matches!(column.kind, ColumnType::Decimal { .. }) {
+                column.kind = ColumnType::Number;
+            }
+        }
+        Self { columns }
+    }
+
     /// A JSON Schema with these columns.
     pub fn to_json(&self) -> Value {
         let mut properties = Map::new();
@@ -148,6 +172,9 @@ impl TableSchema {
             let property = match kind {
                 ColumnType::DateTime => json!({"type": "string", "format": "date-time"}),
                 ColumnType::Date => json!({"type": "string", "format": "date"}),
+                ColumnType::Decimal { precision, scale } => {
+                    json!({"type": "number", "format": "decimal", "precision": precision, "scale": scale})
+                }
                 ColumnType::Json => json!({}),
                 other => json!({"type": other.to_string()}),
             };
@@ -182,6 +209,17 @@ impl TableSchema {
 }
 
 impl ColumnType {
+    /// The largest precision of a decimal in Iceberg.
+    pub const PRECISION_MAX: u8 = 38;
+
+    /// A decimal, if Iceberg has one with this precision and scale.
+    pub fn decimal(precision: u64, scale: u64) -> Option<Self> {
+        let precision =
+            u8::try_from(precision).ok().filter(|precision| (1..=Self::PRECISION_MAX).contains(precision))?;
+        let scale = u8::try_from(scale).ok().filter(|scale| *scale <= precision)?;
+        Some(Self::Decimal { precision, scale })
+    }
+
     /// The narrowest type that takes the values of both.
     #[must_use]
     pub fn widen(self, other: Self) -> Self {
@@ -218,13 +256,21 @@ impl ColumnType {
         }
     }
 
+    fn of_number(property: &Value) -> Self {
+        let decimal = match (property["format"].as_str(), property["precision"].as_u64()) {
+            (Some("decimal"), Some(precision)) => Self::decimal(precision, property["scale"].as_u64().unwrap_or(0)),
+            _ => None,
+        };
+        decimal.unwrap_or(Self::Number)
+    }
+
     /// One of the types of a property. None for `null`.
     fn named(name: &Value, property: &Value) -> Result<Option<Self>, String> {
         Ok(Some(match name.as_str() {
             Some("null") => return Ok(None),
             Some("string") => Self::of_string(property),
             Some("integer") => Self::Integer,
-            Some("number") => Self::Number,
+            Some("number") => Self::of_number(property),
             Some("boolean") => Self::Boolean,
             Some("object" | "array") => Self::Json,
             _ => {
@@ -237,7 +283,16 @@ impl ColumnType {
 
 impl fmt::Display for ColumnType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(["string", "integer", "number", "boolean", "date-time", "date", "JSON text"][*self as usize])
+        f.write_str(match self {
+            Self::String => "string",
+            Self::Integer => "integer",
+            Self::Number => "number",
+            Self::Decimal { precision, scale } => return write!(f, "decimal({precision}, {scale})"),
+            Self::Boolean => "boolean",
+            Self::DateTime => "date-time",
+            Self::Date => "date",
+            Self::Json => "JSON text",
+        })
     }
 }
 
@@ -281,6 +336,10 @@ mod tests {
             (json!({"oneOf": [{"type": "null"}, {"type": "boolean"}]}), ColumnType::Boolean),
             (json!({"type": "string", "format": "date-time"}), ColumnType::DateTime),
             (json!({"type": "string", "format": "date"}), ColumnType::Date),
+            (
+                json!({"type": "number", "format": "decimal", "precision": 10, "scale": 2}),
+                ColumnType::Decimal { precision: 10, scale: 2 },
+            ),
             (json!({"type": ["string", "integer"]}), ColumnType::Json),
             (json!({"type": "array"}), ColumnType::Json),
             (json!(true), ColumnType::Json),

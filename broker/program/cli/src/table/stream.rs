@@ -11,9 +11,6 @@ use serde_json::Value;
 use crate::dependents::rows;
 use crate::output::note;
 
-/// A double keeps this many decimal digits.
-const DOUBLE_DIGITS: u8 = 15;
-
 /// The columns of a stream or table of SQL that are in the values of its topic, for a table with the `present` ones.
 pub(super) async fn schema(
     client: &Client,
@@ -38,10 +35,13 @@ pub(super) async fn schema(
     let has_types = columns.iter().any(|(_, sql_type)| *sql_type != Type::Json);
     ensure!(has_types, "{name} declares no type for a field of its values; use --infer or --schema");
     let columns = columns.into_iter().map(|(name, sql_type)| {
-        // Earlier releases gave a date a column of JSON text, and a column keeps its type.
-        let is_text =
-            sql_type == Type::Date && present.column(&name).is_some_and(|column| column.kind == ColumnType::Json);
-        TableColumn { name, kind: if is_text { ColumnType::Json } else { column_type(&sql_type) } }
+        // Earlier releases gave other types to dates and decimals, and a column keeps its type.
+        let kind = match (&sql_type, present.column(&name).map(|column| column.kind)) {
+            (Type::Date | Type::Decimal { .. }, Some(ColumnType::Json)) => ColumnType::Json,
+            (Type::Decimal { .. }, Some(ColumnType::Number)) => ColumnType::Number,
+            _ => column_type(&sql_type),
+        };
+        TableColumn { name, kind }
     });
     Ok(TableSchema::new(columns.collect())?)
 }
@@ -75,7 +75,10 @@ fn column_type(sql_type: &Type) -> ColumnType {
     match sql_type {
         Type::Boolean => ColumnType::Boolean,
         Type::Int | Type::BigInt => ColumnType::Integer,
-        Type::Double | Type::Decimal { precision: ..=DOUBLE_DIGITS, .. } => ColumnType::Number,
+        Type::Double => ColumnType::Number,
+        Type::Decimal { precision, scale } => {
+            ColumnType::decimal((*precision).into(), (*scale).into()).unwrap_or(ColumnType::Json)
+        }
         Type::String | Type::Bytes => ColumnType::String,
         Type::Timestamp => ColumnType::DateTime,
         Type::Date => ColumnType::Date,

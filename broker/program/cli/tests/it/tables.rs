@@ -93,8 +93,8 @@ fn a_table_takes_its_columns_from_a_declared_stream() {
     server.levada(&["table", "enable", "t", "--stream", "orders"]).ok();
     let expected = json!({
         "n": { "type": "integer" },
-        "price": { "type": "number" },
-        "exact": {},
+        "price": { "type": "number", "format": "decimal", "precision": 9, "scale": 2 },
+        "exact": { "type": "number", "format": "decimal", "precision": 20, "scale": 2 },
         "paid": { "type": "string", "format": "date-time" },
         "tags": {},
     });

@@ -434,3 +434,42 @@ fn a_damaged_small_file_is_not_merged_and_stops_no_commit() {
     assert_eq!(stored.append(&["a"]), None);
     assert_eq!((stored.rows().len(), stored.table.data_files().len()), (12, 3));
 }
+
+#[test]
+fn a_decimal_of_each_precision_holds_its_extremes_exactly_through_a_merge_and_refuses_the_rest() {
+    for precision in 2..=38_usize {
+        let mut stored =
+            Stored::new(&json!({"n": {"type": "number", "format": "decimal", "precision": precision, "scale": 1}}));
+        let largest = format!("{}.9", "9".repeat(precision - 1));
+        let exact = [largest.clone(), format!("-{largest}"), "0.1".to_owned(), "-0.1".to_owned()];
+        let refused = [format!("1{}", "0".repeat(precision - 1)), "0.15".to_owned(), r#""much""#.to_owned()];
+        let values: Vec<_> = exact.iter().chain(&refused).map(|number| format!(r#"{{"n":{number}}}"#)).collect();
+        stored.append(&values.iter().map(String::as_str).collect::<Vec<_>>());
+        let mut merged = stored.table.writer();
+        for path in stored.table.data_files() {
+            merged.file.copy(&path, stored.files[&path].clone()).expect("whole");
+        }
+        let merged =
+            SerializedFileReader::new(bytes::Bytes::from(merged.file.finish().expect("written"))).expect("whole");
+        let rows = merged.get_row_iter(None).expect("whole").take(exact.len());
+        let copied: Vec<_> =
+            rows.map(|row| row.expect("whole").into_columns().remove(RECORD_COLUMNS).1.to_string()).collect();
+        assert_eq!(copied, exact, "{precision}");
+
+        let expected: Vec<_> = exact.iter().map(|number| json!(number)).chain(refused.map(|_| Value::Null)).collect();
+        assert_eq!(stored.column("n"), expected, "{precision}");
+        let are_bad: Vec<_> = stored.column("record_error").iter().map(Value::is_string).collect();
+        assert_eq!(are_bad, [false, false, false, false, true, true, true], "{precision}");
+        let field = &stored.metadata()["schemas"][1]["fields"][RECORD_COLUMNS];
+        assert_eq!(field["type"], format!("decimal({precision}, 1)"));
+    }
+}
+
+#[test]
+fn a_double_column_keeps_its_values_when_its_property_becomes_a_decimal() {
+    let mut stored = Stored::new(&json!({"n": {"type": "number"}}));
+    stored.append(&[r#"{"n":1.5}"#]);
+    stored.set_schema(&json!({"n": {"type": "number", "format": "decimal", "precision": 10, "scale": 2}}));
+    stored.append(&[r#"{"n":2.5}"#]);
+    assert_eq!(stored.column("n"), [1.5, 2.5]);
+}

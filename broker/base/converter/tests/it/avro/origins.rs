@@ -66,9 +66,27 @@ fn a_doubt_is_an_error_except_for_rest_proxy_and_chooses_no_branch() {
     let (bytes, doubt) = encode_from(Origin::Producer, &time, seconds, Input::RestProxy).expect("it is stored");
     assert_eq!(encode(&time, r#"{"at":"1970-01-21T11:37:40.800Z"}"#), Ok(bytes));
     assert_has(doubt.expect("a doubt"), "looks like seconds");
-    let (_, doubt) =
-        encode_from(Origin::Producer, &schema(&decimal(20, 2)), r#""19.99""#, Input::RestProxy).expect("bytes");
-    assert_has(doubt.expect("a doubt"), "send it without quotes");
+}
+
+#[test]
+fn rest_proxy_stores_a_decimal_exactly_or_rejects_it() {
+    let wide = schema(&decimal(38, 2));
+    for number in ["19.99", "5", "42", "-1", " 19.99", "1e3", "19,99", "1,000.50", ""] {
+        let quoted = format!(r#""{number}""#);
+        assert_has(encode_as(&wide, &quoted, Input::RestProxy).expect_err(number), "without quotes");
+    }
+    let narrow = schema(&decimal(4, 2));
+    // 0x07cf is 1999, 0x270f is 9999, and 0xd8f1 is -9999.
+    for (bytes, number) in
+        [(r#""\u0007Ï""#, "19.99"), (r#""\u0035""#, "0.53"), (r#""'\u000f""#, "99.99"), (r#""Øñ""#, "-99.99")]
+    {
+        let expected = encode(&narrow, number).expect(number);
+        assert_eq!(encode_as(&narrow, bytes, Input::RestProxy), Ok(expected.clone()));
+        assert_eq!(encode_as(&narrow, number, Input::RestProxy), Ok(expected));
+    }
+    for bytes in [r#""'\u0010""#, r#""Øð""#, r#""$19.99""#] {
+        assert_has(encode_as(&narrow, bytes, Input::RestProxy).expect_err(bytes), "more than 4 digits");
+    }
 }
 
 #[test]

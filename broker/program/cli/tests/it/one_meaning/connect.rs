@@ -159,7 +159,7 @@ fn a_table_has_dates_and_nan_and_the_meanings_of_connect() {
     server.pipe(&["produce", "t"], value.to_string()).ok();
     let row = table_row(&server, "t");
     let cells = ["day", "ts", "n", "total", "born", "x", "record_error"].map(|column| &row[column]);
-    assert_eq!(json!(cells).to_string(), r#"[20484,1709168523123456,3.14159,20.5,-1,"NaN",null]"#);
+    assert_eq!(json!(cells).to_string(), r#"[20484,1709168523123456,3.14159,"20.50",-1,"NaN",null]"#);
 }
 
 #[test]

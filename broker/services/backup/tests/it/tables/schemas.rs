@@ -76,13 +76,14 @@ fn a_table_gets_the_fields_of_all_versions_and_never_loses_a_column_or_changes_i
         assert_eq!(status(&node).await.warning, None);
 
         let [short, long] =
-            [15, 16].map(|digits| json!({"type": "bytes", "logicalType": "decimal", "precision": digits}));
+            [38, 39].map(|digits| json!({"type": "bytes", "logicalType": "decimal", "precision": digits, "scale": 1}));
         let time = json!({"type": "long", "logicalType": "timestamp-millis"});
         let list = json!({"type": "array", "items": "int"});
         let fields = [("n", json!("double")), ("short", short), ("long", long), ("at", time), ("list", list)];
         let second = register_fields(&node, &fields).await;
         write_avro(&node, second, &[&[2], &2.5_f64.to_le_bytes()[..], &[2, 2, 5, 0, 0, 0]].concat()).await;
-        let all = ["n long", "old boolean", "short double", "long JSON text", "at timestamptz", "list JSON text"];
+        let all =
+            ["n long", "old boolean", "short decimal(38, 1)", "long JSON text", "at timestamptz", "list JSON text"];
         assert_eq!(columns(&node).await, all);
         let status = caught_up(&node).await;
         let warning = r#"the field "n" has the type number, and its column has integer: expect bad rows"#;
@@ -90,7 +91,7 @@ fn a_table_gets_the_fields_of_all_versions_and_never_loses_a_column_or_changes_i
         let mut rows = whole_rows(&site, &node).await;
         rows.sort_by_key(|row| row["record_offset"].as_u64());
         assert_eq!([&rows[0]["n"], &rows[0]["old"], &rows[0]["record_value"]], [&json!(7), &json!(true), &Value::Null]);
-        assert_eq!([&rows[1]["n"], &rows[1]["short"]], [&Value::Null, &json!(5.0)]);
+        assert_eq!([&rows[1]["n"], &rows[1]["short"]], [&Value::Null, &json!("0.5")]);
 
         let schema = json!({"properties": {"N": {"type": "string"}, "own": {"type": "string"}}});
         alter(&node, None, &[("iceberg.columns", json!("setting")), ("iceberg.schema", schema)]).await;
