@@ -116,7 +116,8 @@ impl Acceptor {
     ///
     /// # Errors
     /// When the handshake fails, with the cause and the remedy. If the client's certificate is rejected, its kind is
-    /// [`PermissionDenied`](io::ErrorKind::PermissionDenied).
+    /// [`PermissionDenied`](io::ErrorKind::PermissionDenied). Any other failure of TLS itself, unlike a closed
+    /// connection, has [`InvalidData`](io::ErrorKind::InvalidData).
     pub fn accept(&self, stream: TcpStream) -> impl Future<Output = io::Result<Stream>> + Send + use<> {
         let handshake = Stream::accept(stream, self.loaded().config.clone());
         async { handshake.await.map_err(explain) }
@@ -138,7 +139,8 @@ fn explain(error: io::Error) -> io::Error {
         None => error,
         Some(HandshakeError::PlainServer) => io::Error::other("it has closed the connection, or does not speak TLS"),
         Some(cause) => {
-            let kind = if cause.is_of_certificate() { io::ErrorKind::PermissionDenied } else { error.kind() };
+            let kind =
+                if cause.is_of_certificate() { io::ErrorKind::PermissionDenied } else { io::ErrorKind::InvalidData };
             io::Error::new(kind, format!("{cause}; {}", cause.remedy("--tls-client-ca", "its settings")))
         }
     }

@@ -35,9 +35,12 @@ pub enum HandshakeError {
     /// The certificate breaks another rule.
     #[error("its certificate {0}")]
     Unusable(&'static str),
-    /// The other end does not accept the certificate of this end, or misses one.
-    #[error("it has rejected the certificate of this end, or needs one")]
-    Rejected,
+    /// The other end does not accept the certificate of this end, for the reason in its alert.
+    #[error("it has rejected the certificate of this end {0}")]
+    Rejected(&'static str),
+    /// The server needs a client certificate, and has got none.
+    #[error("it needs a client certificate")]
+    CertificateRequired,
     /// The two ends have no version, cipher or kind of key in common.
     #[error("it has no version of TLS, cipher or kind of key in common with this end")]
     Incompatible,
@@ -75,7 +78,13 @@ impl HandshakeError {
                  subjectAltName=DNS:NAME"
             }
             Self::Unusable(_) => "let its authority issue another one; `openssl x509 -text` shows a certificate",
-            Self::Rejected => "check that it trusts the authority of that certificate; its log says more",
+            Self::Rejected(_) => {
+                "its own error or log says more; check that it trusts the authority of that certificate, and that the \
+                 authority's certificate has keyUsage=keyCertSign, which strict clients such as Python require"
+            }
+            Self::CertificateRequired => {
+                "send a client certificate that it trusts, or let it accept clients without one"
+            }
             Self::Incompatible => "it needs TLS 1.2 or 1.3, with ECDHE and with AES-GCM or ChaCha20",
             Self::Other(_) => "check the proxies between the two ends, and the log of the other end",
         };
@@ -84,7 +93,10 @@ impl HandshakeError {
 
     /// Whether this end has rejected the certificate of the other end.
     pub(crate) fn is_of_certificate(&self) -> bool {
-        !matches!(self, Self::Rejected | Self::Incompatible | Self::PlainServer | Self::Other(_))
+        !matches!(
+            self,
+            Self::Rejected(_) | Self::CertificateRequired | Self::Incompatible | Self::PlainServer | Self::Other(_)
+        )
     }
 
     fn new(error: &rustls::Error) -> Self {
@@ -104,15 +116,14 @@ impl HandshakeError {
     fn of_alert(alert: AlertDescription) -> Self {
         use AlertDescription as Alert;
         match alert {
-            Alert::AccessDenied
-            | Alert::BadCertificate
-            | Alert::CertificateExpired
-            | Alert::CertificateRequired
-            | Alert::CertificateRevoked
-            | Alert::CertificateUnknown
-            | Alert::DecryptError
-            | Alert::UnknownCA
-            | Alert::UnsupportedCertificate => Self::Rejected,
+            Alert::AccessDenied => Self::Rejected("as one without access"),
+            Alert::BadCertificate | Alert::CertificateUnknown => Self::Rejected("as invalid"),
+            Alert::CertificateExpired => Self::Rejected("as expired, or not valid yet"),
+            Alert::CertificateRevoked => Self::Rejected("as revoked"),
+            Alert::DecryptError => Self::Rejected("for a wrong signature"),
+            Alert::UnknownCA => Self::Rejected("for an unknown or invalid authority"),
+            Alert::UnsupportedCertificate => Self::Rejected("as an unsupported kind"),
+            Alert::CertificateRequired => Self::CertificateRequired,
             Alert::HandshakeFailure | Alert::InsufficientSecurity | Alert::ProtocolVersion => Self::Incompatible,
             other => Self::Other(format!("it has ended the connection with the alert {} of TLS", u8::from(other))),
         }

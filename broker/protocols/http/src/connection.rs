@@ -76,6 +76,7 @@ pub(crate) struct Acceptor {
     peers: PeerEndpoint,
     tls: Option<levada_tls::Acceptor>,
     certificate_warning: RareWarning,
+    handshake_warning: RareWarning,
     limit_warning: RareWarning,
     node_tls: Option<Arc<NodeTls>>,
     http: http1::Builder,
@@ -103,6 +104,7 @@ impl Acceptor {
             tls,
             node_tls,
             certificate_warning: RareWarning::default(),
+            handshake_warning: RareWarning::default(),
             limit_warning: RareWarning::default(),
             http,
             times,
@@ -238,11 +240,15 @@ impl Acceptor {
         match (Protocol::peek(&stream).await?, &self.tls, &self.node_tls) {
             (Protocol::Tls, Some(tls), _) => {
                 let peer = stream.peer_addr()?;
-                tls.accept(stream).await.inspect_err(|reason| {
-                    // The client learns only that it was rejected.
-                    if reason.kind() == io::ErrorKind::PermissionDenied && self.certificate_warning.is_due() {
+                // The client's own error names neither the cause nor the remedy.
+                tls.accept(stream).await.inspect_err(|reason| match reason.kind() {
+                    io::ErrorKind::PermissionDenied if self.certificate_warning.is_due() => {
                         tracing::warn!(%peer, %reason, "rejected the certificate of a client");
                     }
+                    io::ErrorKind::InvalidData if self.handshake_warning.is_due() => {
+                        tracing::warn!(%peer, %reason, "the TLS handshake with a client failed");
+                    }
+                    _ => {}
                 })
             }
             (Protocol::Peer, _, Some(tls)) => Arc::clone(tls).accept(stream).await,

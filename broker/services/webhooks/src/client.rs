@@ -134,7 +134,7 @@ impl HttpEndpoint {
     fn result_of(&self, error: reqwest::Error) -> PostResult {
         let handshake = HandshakeError::find(&error);
         let mut refused_at = self.refused_at.lock();
-        if handshake == Some(HandshakeError::Rejected) {
+        if matches!(handshake, Some(HandshakeError::Rejected(_) | HandshakeError::CertificateRequired)) {
             *refused_at = Some(Instant::now());
         } else if error.is_connect() || handshake == Some(HandshakeError::Incompatible) {
             let advice = handshake

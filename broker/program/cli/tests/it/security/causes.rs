@@ -56,6 +56,9 @@ async fn each_listener_logs_why_it_rejects_a_certificate() {
         }
     }
     assert!(home.read("log").lines().any(|line| line.contains("WARN") && line.contains("rejected the certificate")));
+    other.connect(address(&broker, "url"), None).await.map(drop).expect_err("it does not trust the broker");
+    let words = "it has rejected the certificate of this end for an unknown or invalid authority";
+    patiently(words, async || home.read("log").lines().any(|line| line.contains("WARN") && line.contains(words))).await;
     for (certificate, words) in [("ours/v1.pem", "has version 1"), ("other/a.pem", "has rejected the certificate")] {
         // If the rejection comes before the request is written, the HTTP library reports only a lost connection.
         let command = format!("whoami --ca-file=ours/ca.pem --client-cert={certificate}");
