@@ -39,8 +39,8 @@ pub struct PutInlet {
     /// Without a `signature`, the default is `authorization` and `path`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secret_in: Vec<String>,
-    /// The location of the delivery id, by which repeats are discarded. Each partition remembers its most recent ids: at
-    /// most `max.idempotency.keys` (100,000 by default), for at most 7 days. Defaults to `header:idempotency-key`.
+    /// The location of the delivery id, by which repeats are discarded. Each partition remembers its most recent ids:
+    /// at most `max.idempotency.keys` (100,000 by default), for at most 7 days. Defaults to `header:idempotency-key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The location of the event type, such as `header:NAME` or `body:POINTER`.

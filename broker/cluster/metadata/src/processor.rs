@@ -323,8 +323,8 @@ impl ProcessorSpec {
         }
     }
 
-    /// The topic for the dead letters that contain state or results, if they would otherwise go to the dead-letter topic
-    /// of a source, whose readers may not be allowed to read the other sources. The stages of a query share this topic.
+    /// The topic for the dead letters that contain state or results, if they would otherwise go to the dead-letter
+    /// topic of a source, whose readers may not be allowed to read the other sources. The stages of a query share it.
     pub fn state_dead_letter_topic(&self, name: &ProcessorName) -> Option<TopicName> {
         let is_for_source = match &self.on_error.then {
             Then::DeadLetter(None) => true,

@@ -43,8 +43,8 @@ pub(crate) enum LogFormat {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Auth {
-    /// As soon as the broker has a non-loopback address, a public name, a principal, SSO or JWTs, and from then on. Also
-    /// for every request that a proxy forwards.
+    /// As soon as the broker has a non-loopback address, a public name, a principal, SSO or JWTs, and from then on.
+    /// Also for every request that a proxy forwards.
     #[default]
     Auto,
     /// Always, even on loopback.

@@ -135,7 +135,8 @@ impl Client {
     /// can be a `duplicate`: a retry may repeat the response to an earlier attempt, which was lost.
     ///
     /// # Errors
-    /// If no record is stored; otherwise **check the result of each record**. It is the error of the last attempt if the time is over.
+    /// The error of the last attempt, if no record is stored. Otherwise the response has the result of each record,
+    /// **including those that have failed**.
     pub async fn produce_with_retries<R: Borrow<NewRecord> + Serialize>(
         &self,
         topic: &str,

@@ -55,8 +55,8 @@ pub(crate) struct GrantArgs {
     /// operations instead: `describe`, `read`, `write`, `create`, `alter`, `delete`.
     #[arg(value_parser = permission)]
     permission: Permission,
-    /// For `produce`, `consume` and `develop`: the exact name of the resources, or their prefix if it ends in `.`, `_` or
-    /// `-`. [default: all names]
+    /// For `produce`, `consume` and `develop`: the exact name of the resources, or their prefix if it ends in `.`, `_`
+    /// or `-`. [default: all names]
     #[arg(value_name = "RESOURCE", conflicts_with = "resource")]
     start: Option<String>,
     /// Apply the operations to this topic.

@@ -68,7 +68,7 @@ impl LiveQuery {
                 return Err(cause);
             }
         };
-        // Both come after the outer computation, so that it has read no row that was written after the bearer's removal.
+        // Both come after the outer computation, so that it has read no row written after the bearer's removal.
         if membership_mirrors(&self.prepared).next().is_some() {
             let commits = self.fix_commits().await?;
             check_mirrors(&self.prepared, &commits, self.mirror_lag.as_deref(), self.service.engine.now())?;
