@@ -19,8 +19,8 @@ use crate::{Encoding, ErrorKind, Format, InputError, Options, encoding, form, pa
 /// An iterator over the values of input. It blocks, and returns a line as soon as the line is complete. After an error
 /// of another kind than [`ErrorKind::Value`] it ends.
 ///
-/// The first values decide the form of a table, and the order of day and month. Live input can report a pause with `io::ErrorKind::Interrupted`:
-/// then the rows before the pause decide.
+/// The first values decide the form of a table, and the order of day and month. Live input can report a pause with
+/// `io::ErrorKind::Interrupted`: then the values before the pause decide.
 ///
 /// ```
 /// use levada_input_formats::{Format, Options, Reader};
