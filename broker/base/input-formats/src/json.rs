@@ -126,8 +126,8 @@ impl<'a> JsonValues<'a> {
         if is_whole == has_only_objects { Ok(is_whole) } else { Err(ambiguous_array().at(line)) }
     }
 
-    /// Rejects a value that shares the input with a split array, unless the user has asked for the split. That array may
-    /// be a line of NDJSON.
+    /// Rejects a value that shares the input with a split array, unless the user has asked for the split. That array
+    /// may be a line of NDJSON.
     fn check_array_is_alone(&self, line: u64) -> Result<(), InputError> {
         if self.splits_arrays && self.is_format_assumed && self.has_had_array {
             return Err(ambiguous_array().at(line));
