@@ -72,6 +72,10 @@ impl<K: PageEntry + Ord + Copy, V: PageEntry> PagedMap<K, V> {
         Self { pages: BTreeMap::new(), cache, len: 0, limits, resources: resources.clone() }
     }
 
+    pub(super) fn resources(&self) -> &QueueResources {
+        &self.resources
+    }
+
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -254,6 +258,16 @@ impl<K: PageEntry + Ord + Copy, V: PageEntry> PagedMap<K, V> {
         let entries = std::mem::take(page.load(start, cache));
         cache.remove(start, page.size_bytes);
         entries
+    }
+}
+
+impl<K: PageEntry + Ord + Copy> PagedMap<K, ()> {
+    /// Moves keys into the set. It loads each page only once for all of them.
+    pub(super) fn insert_all(&mut self, keys: &mut Vec<K>) {
+        keys.sort_unstable();
+        for key in keys.drain(..) {
+            self.insert(key, ());
+        }
     }
 }
 

@@ -27,6 +27,8 @@ use slots::Slots;
 const KEYED_RUN_RECORDS_MAX: usize = 128;
 /// The approximate memory of a locked run in the indexes of locks.
 const LOCK_BYTES: usize = 256;
+/// The number of keys and delays that a load sorts before it indexes them.
+const LOAD_BATCH_ENTRIES: usize = 1 << 17;
 
 /// A record, or the run that starts with it.
 pub(super) type RecordLocation = (TopicPartition, Offset);
@@ -137,6 +139,11 @@ impl Run {
 
     fn is_delayed(&self) -> bool {
         matches!(self.record.state, RunState::Delayed { .. })
+    }
+
+    /// Its entry in the index of delays, if it has one.
+    fn delay_entry(&self) -> Option<(Tick, RecordLocation)> {
+        if self.is_delayed() && self.accepted_by.is_none() { Some((self.due?, self.location())) } else { None }
     }
 
     fn is_ready(&self) -> bool {
@@ -449,6 +456,14 @@ impl Runs {
 
     /// Adds a run to the indexes that have one entry for each run.
     fn link(&mut self, run: Run) {
+        if let Some(entry) = run.delay_entry() {
+            self.by_delay_end.insert(entry, ());
+        }
+        self.link_without_delay(run);
+    }
+
+    /// Works like [`link`](Self::link), but leaves the index of delays to the caller.
+    fn link_without_delay(&mut self, run: Run) {
         let location = run.location();
         self.count(&run.record, u64::strict_add);
         if run.slot.is_none() {
@@ -459,14 +474,10 @@ impl Runs {
         }
         self.note_delay(&run);
         if run.accepted_by.is_none()
-            && let Some(due) = run.due
+            && let Some((due, lock)) = run.due.zip(run.lock())
         {
-            if let Some(lock) = run.lock() {
-                self.by_lock_end.insert((due, location));
-                self.by_lock.entry(lock).or_default().insert(location);
-            } else {
-                self.by_delay_end.insert((due, location), ());
-            }
+            self.by_lock_end.insert((due, location));
+            self.by_lock.entry(lock).or_default().insert(location);
         }
         if run.is_dead() {
             self.dead.insert(location, ());
@@ -527,6 +538,10 @@ impl Runs {
     /// can cause.
     pub(super) fn load(&mut self, now: Now, replayed: &mut ReplayedRuns) {
         self.slots.load(replayed);
+        // Keys and delays come in no order, so each single insert would load a page.
+        let mut keys = Vec::new();
+        let mut delays = Vec::new();
+        let mut ready_with_keys = PagedMap::new(self.runs.resources());
         while let Some((slot, record)) = replayed.pop_first() {
             let due = match record.state {
                 RunState::Ready | RunState::Dead { .. } => None,
@@ -536,9 +551,25 @@ impl Runs {
             let run = Run { slot: Some(slot), ..Run::new(record, due) };
             if self.containing(run.location()).is_some() {
                 self.slots.free(slot);
-            } else {
-                self.open(run);
+                continue;
             }
+            keys.extend(run.record.keyed().map(|(key, offset)| (run.record.partition, key, offset)));
+            delays.extend(run.delay_entry());
+            if run.is_ready() && !run.record.keys.is_empty() {
+                ready_with_keys.insert(run.location(), ());
+            }
+            self.link_without_delay(run);
+            if keys.len().max(delays.len()) >= LOAD_BATCH_ENTRIES {
+                self.by_key.insert_all(&mut keys);
+                self.by_delay_end.insert_all(&mut delays);
+            }
+        }
+        self.by_key.insert_all(&mut keys);
+        self.by_delay_end.insert_all(&mut delays);
+        while let Some((location, ())) = ready_with_keys.pop_first() {
+            let keys = self.get(location).record.keys.clone();
+            self.mark_ready_keys(location.0, &keys);
+            self.evict();
         }
     }
 

@@ -10,6 +10,7 @@ pub(crate) struct Reader<'a>(&'a [u8]);
 
 macro_rules! number {
     ($name:ident, $try_get:ident, $type:ty) => {
+        #[inline]
         pub(crate) fn $name(&mut self) -> Result<$type, String> {
             self.0.$try_get().map_err(|_| CUT.to_owned())
         }
@@ -72,10 +73,12 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     pub(super) fn topic_id(&mut self) -> Result<TopicId, String> {
         Ok(TopicId(Uuid::from_u128(self.u128()?)))
     }
 
+    #[inline]
     pub(crate) fn partition(&mut self) -> Result<TopicPartition, String> {
         Ok(TopicPartition { topic: self.topic_id()?, partition: PartitionIndex(self.u32()?) })
     }
@@ -97,6 +100,7 @@ pub(crate) fn put_text(bytes: &mut Vec<u8>, text: &str) {
     bytes.put_slice(text.as_bytes());
 }
 
+#[inline]
 pub(crate) fn put_partition(bytes: &mut Vec<u8>, partition: TopicPartition) {
     bytes.put_slice(partition.topic.0.as_bytes());
     bytes.put_u32(partition.partition.0);
