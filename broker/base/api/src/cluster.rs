@@ -94,11 +94,10 @@ pub struct Node {
     pub leaders: u64,
     /// Number of partition replicas on the node.
     pub replicas: u64,
-    /// The disk that holds the node's data directory; absent if the node is down, or if a node runs an older version.
+    /// The disk that holds the node's data directory; absent if the node is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<NodeDisk>,
-    /// The node's clock skew; absent if its clock is correct, if it does not respond, or if a node runs an older
-    /// version.
+    /// The node's clock skew; absent if its clock is correct, or if it does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_skew: Option<ClockSkew>,
 }

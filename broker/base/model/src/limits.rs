@@ -826,8 +826,6 @@ pub const SCHEMA_REFERENCES_MAX: usize = 100;
 pub const REFERENCE_NAME_BYTES_MAX: usize = 2_048;
 /// Maximum number of steps for comparing two schemas, or for choosing the union branches of one value.
 pub const SCHEMA_STEPS_MAX: usize = 1_000_000;
-/// Maximum number of nodes in a JSON Schema that validates records, after its references are expanded.
-pub const JSON_SCHEMA_NODES_MAX: usize = 10_000;
 /// Maximum length of a subject's name.
 pub const SUBJECT_NAME_BYTES_MAX: usize = 255;
 /// Maximum number of versions per subject, including soft-deleted versions.

@@ -9,12 +9,13 @@ use levada_model::{
 };
 use serde_json::Value;
 
+use crate::cycle::find_refused_cycle;
 use crate::image::REPLICATION_FACTOR;
 use crate::replicas::NewReplicas;
 use crate::sql::declare;
 use crate::{
     Applied, Command, Image, ModuleImage, ModuleVersionImage, ProcessorImage, ProcessorSpec, Refusal, Stage,
-    StateLayout, TopicImage, TrialImage, find_cycle, module_uses, topic_modules,
+    StateLayout, TopicImage, TrialImage, module_uses, topic_modules,
 };
 
 impl Image {
@@ -391,7 +392,7 @@ impl Image {
             },
         };
         let others = self.processors.iter().map(|(name, image)| (name, &*image.spec));
-        if let Some(cycle) = find_cycle(name, spec, others) {
+        if let Some(cycle) = find_refused_cycle(name, spec, others) {
             return Err(Refusal::ProcessorCycle(cycle));
         }
         self.put_state(name, spec, layout, new.paused)?;

@@ -29,6 +29,13 @@ struct Hop {
     to: TopicName,
 }
 
+/// Whether a path may lead through the dead letters with a processor's state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StateLetters {
+    Counted,
+    Ignored,
+}
+
 impl Cycle {
     /// The field of the processor's document with which the cycle begins, as a JSON pointer.
     pub fn pointer(&self, spec: &ProcessorSpec) -> String {
@@ -98,9 +105,28 @@ pub fn find_cycle<'a>(
     spec: &ProcessorSpec,
     others: impl Iterator<Item = (&'a ProcessorName, &'a ProcessorSpec)>,
 ) -> Option<Cycle> {
-    let own = hops(name, spec);
+    shortest_cycle(name, spec, others, StateLetters::Counted)
+}
+
+/// Like [`find_cycle`], for the refusal of a command. That must be the same in every release, so it ignores the dead
+/// letters with state. A processor that closes a cycle through them is stored, but does not start.
+pub(crate) fn find_refused_cycle<'a>(
+    name: &ProcessorName,
+    spec: &ProcessorSpec,
+    others: impl Iterator<Item = (&'a ProcessorName, &'a ProcessorSpec)>,
+) -> Option<Cycle> {
+    shortest_cycle(name, spec, others, StateLetters::Ignored)
+}
+
+fn shortest_cycle<'a>(
+    name: &ProcessorName,
+    spec: &ProcessorSpec,
+    others: impl Iterator<Item = (&'a ProcessorName, &'a ProcessorSpec)>,
+    state_letters: StateLetters,
+) -> Option<Cycle> {
+    let own = hops(name, spec, state_letters);
     let mut from: BTreeMap<TopicName, Vec<Hop>> = BTreeMap::new();
-    let others = others.filter(|(other, _)| *other != name).flat_map(|(other, spec)| hops(other, spec));
+    let others = others.filter(|(other, _)| *other != name).flat_map(|(other, spec)| hops(other, spec, state_letters));
     for (hop, _) in others.chain(own.iter().cloned()) {
         from.entry(hop.from.clone()).or_default().push(hop);
     }
@@ -112,12 +138,13 @@ pub fn find_cycle<'a>(
 }
 
 /// The topics to which a processor writes, and whether as dead letters.
-fn hops(name: &ProcessorName, spec: &ProcessorSpec) -> Vec<(Hop, bool)> {
+fn hops(name: &ProcessorName, spec: &ProcessorSpec, state_letters: StateLetters) -> Vec<(Hop, bool)> {
+    let of_state = spec.state_dead_letter_topic(name).filter(|_| state_letters == StateLetters::Counted);
     let mut hops = Vec::new();
     for source in &spec.sources {
         let letters = spec.dead_letter_topic(&source.topic);
         let outputs = spec.sinks().chain(spec.late_topic()).map(|topic| (topic.clone(), false));
-        let letters = letters.into_iter().chain(spec.state_dead_letter_topic(name));
+        let letters = letters.into_iter().chain(of_state.clone());
         let targets = outputs.chain(letters.map(|letters| (letters, true)));
         hops.extend(targets.map(|(to, by_dead_letters)| {
             (Hop { processor: name.clone(), from: source.topic.clone(), to }, by_dead_letters)

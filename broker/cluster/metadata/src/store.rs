@@ -25,7 +25,7 @@ pub struct StoreImage {
     /// Deleted topics that had rows, each with the [last number](Self::last_number) at its deletion. A topic that is
     /// being restored counts as deleted until it exists, so a sweep keeps its objects.
     pub deletions: Vec<(TopicId, u64)>,
-    /// What checks and sweeps have found. It is empty, and not stored, while a node does not know it.
+    /// What checks and sweeps have found.
     #[serde(default, skip_serializing_if = "StoreHealth::is_empty")]
     pub health: StoreHealth,
 }

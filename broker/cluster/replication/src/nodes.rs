@@ -145,7 +145,7 @@ impl Nodes {
     /// When a member runs the previous release, or holds the upgrade. The error names the first such member.
     pub fn require_upgrade(&self, feature: &'static str) -> Result<(), OlderNode> {
         match self.members().find(|(_, node)| !node.details.feature_level.is_upgraded()) {
-            Some((node, _)) => Err(OlderNode { node, feature: Some(feature) }),
+            Some((node, _)) => Err(OlderNode { node, feature }),
             None => Ok(()),
         }
     }

@@ -162,8 +162,7 @@ impl Access {
         }
     }
 
-    /// Whether a principal is stored. Until then each principal has all permissions or none, and a node may be too old
-    /// for logins.
+    /// Whether a principal is stored. Until then each principal has all permissions or none.
     pub fn has_principals(&self) -> bool {
         self.metadata.image().access.has_principals()
     }

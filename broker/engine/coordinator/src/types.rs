@@ -78,8 +78,8 @@ pub trait TopicsView {
     /// Whether a partition may have records from this offset on, or gets its next record there. It is false only if
     /// retention has passed the offset, and has left no later record.
     fn retains(&self, partition: TopicPartition, offset: Offset) -> bool;
-    /// The active version of the module that a vote names. None for a built-in assignor, for a vote that names its
-    /// version, and while a node cannot read a group that stores this number.
+    /// The active version of the module that a vote names. None for a built-in assignor, and for a vote that names
+    /// its version.
     fn assignor_version(&self, _vote: &str) -> Option<u32> {
         None
     }

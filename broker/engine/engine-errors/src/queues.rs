@@ -2,7 +2,7 @@
 
 use levada_api::RefusedReceipt;
 use levada_coordinator::KafkaMemberError;
-use levada_model::{ClusterError, ConfigError, Denied, GroupName, OlderNode, TopicName};
+use levada_model::{ClusterError, ConfigError, Denied, GroupName, TopicName};
 use thiserror::Error;
 
 use crate::{FetchError, GroupError};
@@ -13,9 +13,6 @@ pub enum QueueError {
     /// The caller lacks a permission on the group or on a topic.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// A node does not know a feature of the request.
-    #[error(transparent)]
-    OlderNode(#[from] OlderNode),
     /// No queue has this name.
     #[error("there is no queue {0}")]
     NotFound(GroupName),

@@ -43,7 +43,9 @@ impl Context {
         new: &BTreeMap<String, Value>,
     ) -> Result<TopicConfig, TopicError> {
         let config = TopicConfig::check_change(old, new)?;
-        if config.table.as_ref().is_some_and(|table| table.schema.has_decimals()) && old != Some(new) {
+        let has_new_columns =
+            !old.is_some_and(|old| TableConfig::is_on(old) && old.get("iceberg.schema") == new.get("iceberg.schema"));
+        if has_new_columns && config.table.as_ref().is_some_and(|table| table.schema.has_decimals()) {
             self.metadata.image().nodes.require_upgrade("decimal columns of Iceberg tables")?;
         }
         let turned_on = if config.tier.is_some() && !old.is_some_and(TierConfig::is_on) {

@@ -1,7 +1,6 @@
 //! What a running cluster checks in its store, and where it keeps the result. Not here: the check itself (`check`).
 //!
-//! The result is in the metadata, so all nodes show it, also after a restart. Until all nodes know that part of the
-//! metadata, each keeps its own results in memory.
+//! The result is in the metadata, so all nodes show it, also after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@ use levada_access::QuotaExceeded;
 use levada_engine::{FenceError, GroupError, TransactionError};
 use levada_log::StorageError;
 use levada_metadata::MirroredTable;
-use levada_model::{ClusterError, Denied, OlderNode, ProcessorName, ShareUsed};
+use levada_model::{ClusterError, Denied, ProcessorName, ShareUsed};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -49,9 +49,6 @@ pub enum ProcessorError {
     /// A statement would replace or drop a table of a mirror.
     #[error(transparent)]
     Mirrored(MirroredTable),
-    /// A node does not know a feature of the request.
-    #[error(transparent)]
-    OlderNode(#[from] OlderNode),
     /// The call needs a processor with an aggregate.
     #[error("processor {0} has no aggregate, so it has no state that can be queried")]
     Stateless(ProcessorName),
@@ -71,9 +68,7 @@ pub enum ProcessorError {
     )]
     NoWindow { key: String },
     /// There are too many processors.
-    #[error(
-        "there are {limit} processors already; delete one, or raise --max-processors, which counts when no upgrade is pending"
-    )]
+    #[error("there are {limit} processors already; delete one, or raise --max-processors")]
     TooMany {
         /// The largest number.
         limit: usize,

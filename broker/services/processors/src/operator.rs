@@ -177,7 +177,7 @@ impl OperatorPlan {
             let stored = output.stored.as_deref();
             let role = role(output);
             let item_index = match previous {
-                // Until all nodes are upgraded, repartitioned records lack their index.
+                // Repartitioned records from before feature level 16 lack their index.
                 Some((position, index)) if origin == Some(position) => output.item_index.max(index + 1),
                 _ => output.item_index,
             };

@@ -262,7 +262,7 @@ impl Runner {
         self.denial = denial;
     }
 
-    /// A cycle of running processors. New processors cannot form one, but earlier versions of the broker accepted them.
+    /// A cycle of running processors. The metadata refuse most cycles, but not one through the dead letters with state.
     fn find_running_cycle(&self, processors: &Processors, image: &ProcessorImage) -> Option<Failure> {
         let metadata = processors.engine.image();
         let running = metadata.processors.iter().filter(|(name, other)| !other.paused && !metadata.is_shadow(name));

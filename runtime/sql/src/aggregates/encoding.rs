@@ -35,7 +35,7 @@ impl StateError {
             )),
             Self::TooManyBytesWithoutEntries => too_large(&format!(
                 "{subject} would keep more than {SQL_VALUE_BYTES_MAX} bytes: replace a sliding window by a hopping one, or \
-                 use smaller groups; after an upgrade, the limit stays until all nodes are upgraded, and for older hopping \
+                 use smaller groups; after an upgrade, the limit stays for older hopping \
                  windows until a reset"
             )),
             Self::NeedsEntries => {

@@ -144,7 +144,7 @@ impl AggregatePlan {
                     .collect()
             }
         };
-        let having = sql.having.as_deref().map(|having| parse_expression(having)).transpose()?;
+        let having = sql.having.as_deref().map(parse_expression).transpose()?;
         let source = serde_json::to_string(&(sql, is_windowed)).expect("plain data has a JSON form");
         Ok(Self(PLANS.intern(source, scope.finish(&columns, having.as_ref())?.0)))
     }

@@ -146,7 +146,7 @@ type CheckedSide = (Option<Vec<Expr>>, Vec<Type>, Columns);
 
 fn check_side(side: &JoinSide) -> Result<CheckedSide, SqlError> {
     let mut chain = follow_steps(RowChain::of_source(&side.row)?, &side.steps)?;
-    let on = side.on.as_deref().map(|on| parse_expressions(on)).transpose()?;
+    let on = side.on.as_deref().map(parse_expressions).transpose()?;
     let columns = chain.columns();
     if columns.is_open {
         return Err(invalid(format!(

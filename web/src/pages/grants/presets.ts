@@ -22,7 +22,7 @@ export const PRESETS: Record<Preset, Allowed> = {
 const COMPANIONS: Partial<Record<Preset, { suffixes: string[]; clients: Allowed[] }>> = {
   produce: { suffixes: ['.dead-letter'], clients: [TRANSACTIONS] },
   consume: { suffixes: [], clients: [GROUPS] },
-  develop: { suffixes: ['.dead-letter', '.state.dead-letter'], clients: [GROUPS, TRANSACTIONS] },
+  develop: { suffixes: ['.dead-letter', '.state-dead-letter'], clients: [GROUPS, TRANSACTIONS] },
 };
 
 /** The rules that a preset with an exact name has besides the rule for that name. */

@@ -16,7 +16,7 @@
     ...(document.on_error?.topic
       ? [document.on_error.topic]
       : document.sources.map(({ topic }) => `${topic}.dead-letter`)),
-    `${name}.state.dead-letter`,
+    `${name}.state-dead-letter`,
   ]).filter((topic) => session.may('read', 'topic', topic));
   const readers = topics.map((topic) => letterReader(topic, 500));
   const resource = new Resource(() => Promise.all(readers.map((read) => read())), 2000);

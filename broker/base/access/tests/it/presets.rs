@@ -14,9 +14,9 @@ fn an_exact_name_covers_no_other_topic_than_the_dead_letters_that_the_job_needs(
         (Preset::Consume, Operation::Write, &[]),
         (Preset::Produce, Operation::Read, &[]),
         (Preset::Produce, Operation::Write, &["orders", "orders.dead-letter"]),
-        (Preset::Develop, Operation::Delete, &["orders", "orders.dead-letter", "orders.state.dead-letter"]),
+        (Preset::Develop, Operation::Delete, &["orders", "orders.dead-letter", "orders.state-dead-letter"]),
     ] {
-        for suffix in ["", "2", "_payroll", "-payroll", ".eu", ".dead-letter", ".dead-letter2", ".state.dead-letter"] {
+        for suffix in ["", "2", "_payroll", "-payroll", ".eu", ".dead-letter", ".dead-letter2", ".state-dead-letter"] {
             let topic = TopicName::new(&format!("orders{suffix}")).expect("a valid name");
             let is_allowed = allows(preset, operation, Resource::Topic(&topic));
             assert_eq!(is_allowed, covered.contains(&topic.as_str()), "{preset:?} {operation:?} {topic}");

@@ -327,7 +327,7 @@ pub struct OnError {
     #[serde(default)]
     pub then: ThenWord,
     /// The dead-letter topic. Defaults to `TOPIC.dead-letter` for records from `TOPIC`. Dead letters that contain
-    /// the processor's state never go to the dead-letter topic of a source, but to `NAME.state.dead-letter`. A topic is
+    /// the processor's state never go to the dead-letter topic of a source, but to `NAME.state-dead-letter`. A topic is
     /// created when its first dead letter is written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,

@@ -18,19 +18,15 @@ pub const FEATURE_LEVEL: u32 = 19;
 pub struct FeatureLevel(u32);
 
 /// A node does not know a feature of the request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
-    "node {node} runs an older version, which does not know {}; upgrade all nodes first (with --hold-upgrade, a node counts \
-     as older until `levada cluster finalize`)",
-    .feature.unwrap_or("this feature")
+    "node {node} runs an older version, which does not know {feature}; upgrade all nodes first (with --hold-upgrade, a node counts \
+     as older until `levada cluster finalize`)"
 )]
-#[serde(transparent)]
 pub struct OlderNode {
     /// The first such node.
     pub node: NodeId,
-    /// The feature; `None` in an error from another node.
-    #[serde(skip)]
-    pub feature: Option<&'static str>,
+    pub feature: &'static str,
 }
 
 impl FeatureLevel {
@@ -47,21 +43,5 @@ impl FeatureLevel {
     /// Returns the level as a number, to show it to operators.
     pub const fn number(self) -> u32 {
         self.0
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_error_names_its_feature_and_is_sent_as_only_its_node() {
-        let error = OlderNode { node: NodeId(2), feature: Some("views") };
-        let text = "node 2 runs an older version, which does not know views; upgrade all nodes first (with --hold-upgrade, \
-                    a node counts as older until `levada cluster finalize`)";
-        assert_eq!(error.to_string(), text);
-        assert_eq!(serde_json::to_string(&error).expect("JSON"), "2");
-        let received: OlderNode = serde_json::from_str("2").expect("a node");
-        assert_eq!(received.to_string(), text.replace("views", "this feature"));
     }
 }

@@ -9,8 +9,9 @@ use crate::{Header, InletName, NameError, Record, Timestamp, TopicName};
 
 /// The dead letters of topic `NAME` are in the topic `NAME.dead-letter`.
 pub const SUFFIX: &str = ".dead-letter";
-/// The dead letters with the state or the results of processor `NAME` are in the topic `NAME.state.dead-letter`.
-pub const STATE_SUFFIX: &str = ".state.dead-letter";
+/// The dead letters with the state or the results of processor `NAME` are in the topic `NAME.state-dead-letter`. No
+/// topic's own dead letters have such a name.
+pub const STATE_SUFFIX: &str = ".state-dead-letter";
 
 /// Header: why the record could not be processed.
 pub const ERROR: &str = "error";
@@ -222,7 +223,7 @@ pub fn topic_of(source: &TopicName) -> Result<TopicName, NameError> {
 /// Whether a topic has the name of a default dead-letter topic. Such a topic keeps its records forever unless it has its
 /// own `retention.ms`, because a dead letter can be the only copy of a record.
 pub fn is_default_topic(name: &str) -> bool {
-    name.ends_with(SUFFIX)
+    name.ends_with(SUFFIX) || name.ends_with(STATE_SUFFIX)
 }
 
 /// How many of the last headers the broker has added; 0 if the broker did not create this dead letter.

@@ -304,7 +304,7 @@ pub struct QueueView {
     /// The owner. `None` without a dead letter topic, and if that topic was set before queues had owners.
     #[serde(default)]
     pub owner: Option<QueueOwner>,
-    /// The principal that has created it; empty if its coordinator has an earlier version.
+    /// The principal that has created it.
     #[serde(default)]
     pub creator: Arc<str>,
     /// Whether it delivers nothing.

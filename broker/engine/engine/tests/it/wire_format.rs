@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use levada_engine::{AlterTopic, Engine, TopicError};
-use levada_harness::{Cluster, Node, create, me, name, simulate};
+use levada_harness::{Cluster, create, me, name, simulate};
 use levada_metadata::Command;
 use levada_model::{TopicId, WireFormat};
 use levada_threads::random_id;

@@ -21,7 +21,6 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         ProcessorError::Rebuild(_) => Problem::new(ErrorCode::ProcessorStateConflict, detail),
         ProcessorError::PartOfQuery { .. } => Problem::new(ErrorCode::SqlNameConflict, detail),
         ProcessorError::Mirrored(_) => Problem::new(ErrorCode::MirroredTopic, detail),
-        ProcessorError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
         ProcessorError::Stateless(_) | ProcessorError::NoExplanation(_) => {
             Problem::new(ErrorCode::ProcessorStateless, detail)
         }

@@ -42,7 +42,6 @@ pub(crate) fn problem_with_receipts(error: QueueError, lists: &[(&str, &[String]
     let detail = error.to_string();
     match error {
         QueueError::Denied(error) => denied(&error),
-        QueueError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
         QueueError::NotFound(_) => Problem::new(ErrorCode::QueueNotFound, detail),
         QueueError::TopicNotFound(_) => Problem::new(ErrorCode::TopicNotFound, detail),
         QueueError::ConsumerGroup(_) => Problem::new(ErrorCode::InconsistentProtocol, detail),

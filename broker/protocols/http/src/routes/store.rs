@@ -132,7 +132,7 @@ async fn list_backups(
         (status = 409, description = "`topic-exists`, `store-unused`, `store-required`, `store-taken-over`; \
             `store-conflict`: the topic did not use tiered storage, or the backup has expired in the meantime"),
         (status = 422, description = "`invalid-field`, `reserved-topic-name`"),
-        (status = 503, description = "`store-unavailable`, `store-damaged`, `disk-low`, `upgrade-pending`, `no-quorum` or a similar code"),
+        (status = 503, description = "`store-unavailable`, `store-damaged`, `disk-low`, `no-quorum` or a similar code"),
     ))]
 async fn restore_topic(
     BackendCall(Backend { backup_service, .. }, who): BackendCall,

@@ -73,8 +73,7 @@ impl From<QueueError> for Failure {
     fn from(error: QueueError) -> Self {
         let code = match &error {
             QueueError::Denied(denied) => denied_code(denied),
-            // Clients retry until the upgrade has ended.
-            QueueError::OlderNode(_) | QueueError::Read(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            QueueError::Read(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
             // For Kafka, a consumer group is not a group of this kind.
             QueueError::NotFound(_)
             | QueueError::ConsumerGroup(_)

@@ -88,7 +88,7 @@ pub(crate) enum Function {
     None,
     BuiltIn {
         aggregator: NativeAggregator,
-        /// Whether its exact form replaces it when all nodes can read those accumulators.
+        /// Whether its exact form replaces it.
         prefers_exact: bool,
     },
     /// The document's module of the world `aggregator`.

@@ -65,7 +65,7 @@ pub(crate) struct RepartitionTask {
     named: Vec<Vec<StepVersion>>,
     /// The clock of the rounds. Only joins, SQL windows, and stateful modules with several sources have rounds.
     rounds: RoundClock<Instant>,
-    /// This clock holds no record back without stream time, or while a node does not know release records.
+    /// This clock holds no record back without stream time.
     clock: TaskClock<Instant>,
     /// Set while a round waits for the writers.
     round_wait: Option<RoundWait>,

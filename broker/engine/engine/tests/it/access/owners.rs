@@ -179,7 +179,7 @@ fn only_the_topic_for_a_processor_s_state_accepts_every_letter_of_a_window() {
         let owner = engine.image().access.owner(&operator()).expect("it is a user");
         let window = (name("__processor.p.state"), p(0), Offset(0));
         for (to, is_refused) in [
-            (levada_engine::DeadLetterTopic::OfState(name("p.state.dead-letter")), false),
+            (levada_engine::DeadLetterTopic::OfState(name("p.state-dead-letter")), false),
             (levada_engine::DeadLetterTopic::Granted(name("other.dead-letter")), true),
         ] {
             let topic = to.name().as_str();

@@ -68,7 +68,8 @@ impl Processors {
             accepted.partitions.extend(last.map(|last| (sink.id, PartitionIndex(0), last)));
         }
         for Warning { code, .. } in events {
-            if code.can_be_accepted() {
+            // A node of 0.4.0 would store the new code as `unknown`.
+            if code.can_be_accepted() && (code != WarningCode::EarlierRelease || image.nodes.is_upgraded()) {
                 accepted.events.insert(code, event_number(image, definition, code));
             }
         }

@@ -67,7 +67,7 @@ async fn a_window_without_a_result_has_one_dead_letter() {
         put(&broker, aggregating(by_module("m", windowed(TUMBLING, 0, emit)))).await;
         broker.process("bad@1 a@2 bad@3 c@4 z@10").await;
         assert_eq!(broker.rows().await[..2], ["a[0,10)=1", "c[0,10)=1"]);
-        let [(_, letter)] = &broker.read("p.state.dead-letter").await[..] else { panic!("one letter") };
+        let [(_, letter)] = &broker.read("p.state-dead-letter").await[..] else { panic!("one letter") };
         assert_eq!(letter.key, Some(r#"{"key":"bad","window_start":0,"window_end":10}"#.into()));
         assert!(letter.value.as_ref().is_some_and(|accumulator| !accumulator.is_empty()));
         assert_eq!(header(letter, "original_topic"), STATE, "a redrive does not send it to the source");
@@ -87,7 +87,7 @@ async fn rows_that_the_sink_refuses_or_fails_on_are_dead_letters_and_the_others_
     put(&broker, aggregating(count())).await;
     broker.catch_up().await;
     assert_eq!(broker.rows().await, ["a[0,10)=1", "a[0,10)=2", "a[0,10)=3"]);
-    assert_eq!(broker.read("p.state.dead-letter").await.len(), 2);
+    assert_eq!(broker.read("p.state-dead-letter").await.len(), 2);
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ const SLIGHTLY_SMALLER: &str = "x * 9.999999999999e-1";
 impl Check<'_> {
     /// Finds the types of an expression's operands. If it compares a widened cast to `NUMERIC`, or rounds one to fewer
     /// digits, the cast must not round 2.9999999999999996 to 3 first. Persistent queries and tickets lack this
-    /// correction, because they can run on an older node, which lacks `TO_NUMERIC`.
+    /// correction.
     pub(super) fn visit_operands(&self, expr: &mut Expr, rounded_type: Option<&Type>, is_rounded: bool) -> Vec<Known> {
         let drops_digits = rounded_type.and_then(Type::digits).is_some_and(|(_, scale)| scale < WIDE_SCALE);
         let is_correctable = (drops_digits || is_comparison(expr)) && self.names.planner.can_advise();

@@ -67,7 +67,7 @@ fn each_timer_that_fails_has_a_dead_letter_with_its_key_and_state_and_is_gone() 
             broker.inspect_topic(&me(), &name("in.dead-letter")).await.is_err(),
             "the source's readers see no state"
         );
-        for (_, letter) in broker.read("p.state.dead-letter").await {
+        for (_, letter) in broker.read("p.state-dead-letter").await {
             let headers = ["original_topic", "module", "attempts"].map(|name| header(&letter, name));
             assert_eq!(headers, [STATE, "scripted", "2"], "a redrive does not send it to the source");
             let key = String::from_utf8_lossy(letter.key.as_deref().expect("a key"));
@@ -126,7 +126,7 @@ fn a_record_that_an_output_refuses_follows_the_rule_and_the_others_stay_in_order
         put(&broker, running(scripted())).await;
         pass(SETTLE_TIME).await;
         assert_eq!(
-            [texts(&broker, "late").await, texts(&broker, "p.state.dead-letter").await],
+            [texts(&broker, "late").await, texts(&broker, "p.state-dead-letter").await],
             ["1 2 3", "reject trap"]
         );
         let task = info(&broker).await.tasks.remove(0);
@@ -148,7 +148,7 @@ fn timers_without_end_get_a_dead_letter_and_the_other_keys_continue() {
         modules::put(&broker, "endless", endless).await;
         put(&broker, running(StatefulSpec { module: of("endless"), ..scripted() })).await;
         feed(&broker, vec![event("a", 1), event("b", START.0)]).await;
-        let [(_, letter)] = &broker.read("p.state.dead-letter").await[..] else { panic!("one letter") };
+        let [(_, letter)] = &broker.read("p.state-dead-letter").await[..] else { panic!("one letter") };
         assert!(header(letter, "error").contains(r#"of key "a" failed"#), "{letter:?}");
         assert_eq!((texts(&broker, "out").await, broker.total(|task| task.lag).await), ("1".to_owned(), 0));
     });
