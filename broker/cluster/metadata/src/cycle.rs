@@ -30,7 +30,7 @@ struct Hop {
 }
 
 /// Whether a path may lead through the dead letters with a processor's state.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum StateLetters {
     Counted,
     Ignored,
@@ -139,7 +139,10 @@ fn shortest_cycle<'a>(
 
 /// The topics to which a processor writes, and whether as dead letters.
 fn hops(name: &ProcessorName, spec: &ProcessorSpec, state_letters: StateLetters) -> Vec<(Hop, bool)> {
-    let of_state = spec.state_dead_letter_topic(name).filter(|_| state_letters == StateLetters::Counted);
+    let of_state = match state_letters {
+        StateLetters::Counted => spec.state_dead_letter_topic(name),
+        StateLetters::Ignored => None,
+    };
     let mut hops = Vec::new();
     for source in &spec.sources {
         let letters = spec.dead_letter_topic(&source.topic);

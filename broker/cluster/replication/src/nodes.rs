@@ -139,7 +139,8 @@ impl Nodes {
         self.feature_level().is_upgraded()
     }
 
-    /// Checks that the cluster may use a feature of this release. `feature` ends the sentence "The node does not know …".
+    /// Checks that the cluster may use a feature of this release. `feature` ends the sentence "The node does not
+    /// know …".
     ///
     /// # Errors
     /// When a member runs the previous release, or holds the upgrade. The error names the first such member.

@@ -366,9 +366,10 @@ impl TopicChanges {
 
     /// Compaction works within one partition, so a tombstone in the new partition of a key leaves its old row.
     async fn check_partition_count(&self, name: &TopicName, change: &AlterTopic) -> Result<(), TopicError> {
-        let Some(topic) = self.context.catalog.get(name).filter(|_| !change.may_move_keys) else { return Ok(()) };
+        let Some(topic) = self.context.catalog.get(name) else { return Ok(()) };
         let state = topic.state_full();
-        if change.partitions.is_none_or(|count| count == state.active_count)
+        if change.may_move_keys
+            || change.partitions.is_none_or(|count| count == state.active_count)
             || !changed(&self.context, &state, change)?.cleanup.compact
         {
             return Ok(());

@@ -12,7 +12,7 @@ use levada_api::{
     RejectedWrites, Topic, TruncateBefore, WaitingFor,
 };
 use levada_client::Client;
-use levada_model::json::read_tree;
+use levada_model::json::{Tree, read_tree};
 use levada_model::{ConfigKey, KafkaSetting};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -445,7 +445,8 @@ fn setting(text: &str) -> Result<(String, Value), String> {
     }
     settings::check_spelling(name, value)?;
     if (name.ends_with(".config") || name == "iceberg.schema") && value.starts_with(['{', '@']) {
-        return Ok((name.to_owned(), json_argument(value)?));
+        let Tree(config) = json_argument(value)?;
+        return Ok((name.to_owned(), config));
     }
     let is_switch =
         ConfigKey::all().iter().any(|key| key.name == name && key.default_value().is_boolean() && !key.takes_text());

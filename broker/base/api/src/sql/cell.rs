@@ -13,7 +13,7 @@ pub fn cell_text(value: &RawValue, sql_type: &str) -> Option<String> {
     if json == "null" {
         return None;
     }
-    let text = levada_model::json::string(json).map(String::from).or_else(|| time_of(json, sql_type));
+    let text = if json.starts_with('"') { serde_json::from_str(json).ok() } else { time_of(json, sql_type) };
     Some(text.unwrap_or_else(|| json.to_owned()))
 }
 

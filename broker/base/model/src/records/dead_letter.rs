@@ -220,8 +220,8 @@ pub fn topic_of(source: &TopicName) -> Result<TopicName, NameError> {
     TopicName::new(&format!("{source}{SUFFIX}"))
 }
 
-/// Whether a topic has the name of a default dead-letter topic. Such a topic keeps its records forever unless it has its
-/// own `retention.ms`, because a dead letter can be the only copy of a record.
+/// Whether a topic has the name of a default dead-letter topic. Such a topic keeps its records forever unless it has
+/// its own `retention.ms`, because a dead letter can be the only copy of a record.
 pub fn is_default_topic(name: &str) -> bool {
     name.ends_with(SUFFIX) || name.ends_with(STATE_SUFFIX)
 }

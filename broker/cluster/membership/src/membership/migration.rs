@@ -30,7 +30,10 @@ impl Membership {
             return Ok(());
         }
         // Another node may have migrated the cluster, and a new node does not know its level yet.
-        self.metadata.catch_up().await?;
+        if let Err(error) = self.metadata.catch_up().await {
+            // Only a write tells a failed disk from a missing quorum.
+            return self.metadata.store_identity().await.and(Err(error.into()));
+        }
         // Read before the check, so that the command skips a node that registers after it.
         let Some(command) = migration(&self.metadata.image(), options) else { return Ok(()) };
         self.refuse_older_nodes().await;

@@ -46,7 +46,8 @@ impl ReplicatedMetadata {
         store::create(storage, data_dir, image)
     }
 
-    /// Checks that the release which wrote a directory can return after this node has run with `--hold-upgrade`. Blocks.
+    /// Checks that the release which wrote a directory can return after this node has run with `--hold-upgrade`.
+    /// Blocks.
     pub fn check_held_upgrade(
         storage: &dyn Storage,
         data_dir: &Path,

@@ -164,21 +164,18 @@ proptest! {
 }
 
 #[test]
-fn a_directory_that_has_used_the_registry_has_its_format() {
+fn a_directory_keeps_the_last_id_of_the_registry() {
     let mut image = Image::new(levada_model::ClusterId(Uuid::max()));
     Arc::make_mut(&mut image.registry).last_id = levada_model::SchemaId(1);
-    assert!(super::rows::ClusterRow::encode(&image).starts_with(br#"{"format":8,"#));
     let disk = disk();
     ReplicatedMetadata::create(&disk, "data".as_ref(), &image).expect("written");
     assert_eq!(*load(&disk.crash(&CrashPlan::all_lost())).expect("it opens").image(), image);
 }
 
 #[test]
-fn only_a_directory_with_rows_of_a_store_has_their_format() {
+fn a_directory_keeps_the_rows_of_a_store() {
     let mut image = Image::new(levada_model::ClusterId(Uuid::max()));
-    assert!(super::rows::ClusterRow::encode(&image).starts_with(br#"{"format":2,"#));
     image.apply(&Command::ChangeStore(StoreChange::Init { id: StoreId(Uuid::max()) })).expect("applied");
-    assert!(super::rows::ClusterRow::encode(&image).starts_with(br#"{"format":5,"#));
     let disk = disk();
     ReplicatedMetadata::create(&disk, "data".as_ref(), &image).expect("written");
     assert_eq!(*load(&disk.crash(&CrashPlan::all_lost())).expect("it opens").image(), image);

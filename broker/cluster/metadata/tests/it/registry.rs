@@ -115,7 +115,7 @@ fn no_id_is_beyond_what_clients_read() {
 }
 
 #[test]
-fn the_changes_of_the_registry_have_format_14_and_these_bytes() {
+fn the_changes_of_the_registry_have_these_bytes() {
     let schema = format!(
         r#"{{"kind":"JSON","text":"{{}}","references":[{{"name":"n","subject":"t","version":1}}],"digest":"sha256:{}","guid":"{}"}}"#,
         "0".repeat(64),
@@ -128,7 +128,7 @@ fn the_changes_of_the_registry_have_format_14_and_these_bytes() {
         r#"{"configure":{"subject":null,"compatibility":"FULL","policy":"LENIENT"}}"#,
         r#"{"set_mode":{"subject":"s","mode":"READONLY"}}"#,
     ] {
-        let bytes = format!(r#"{{"format":14,"command":{{"all":[{{"change_registry":{change}}}]}}}}"#);
+        let bytes = format!(r#"{{"format":19,"command":{{"all":[{{"change_registry":{change}}}]}}}}"#);
         assert_eq!(Command::from_bytes(bytes.as_bytes()).expect("a command").to_bytes(), bytes.as_bytes());
     }
 }

@@ -3,7 +3,7 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use levada_metadata::{Command, Image, ProcessorSpec, Refusal, StateImage, StateLayout};
+use levada_metadata::{Command, Image, ProcessorSpec, Refusal, StateImage, StateLayout, find_cycle};
 use levada_model::{ModuleName, Principal, ProcessorName, TopicId, TopicName};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -62,6 +62,18 @@ fn a_list_of_commands_changes_nothing_if_its_last_one_is_refused() {
     let refused = image.apply(&create_query("a", "a"));
     assert_matches!(refused, Err(Refusal::ProcessorCycle(_)));
     assert_eq!(image, nothing());
+}
+
+/// Nodes of 0.4.0 store such a processor, so a refusal would give the nodes of a mixed cluster different images.
+#[test]
+fn a_cycle_through_dead_letters_with_state_is_found_but_not_refused() {
+    let table = json!({ "table": "{}" });
+    let first = spec("in", "out", &table, json!({ "on_error": { "attempts": 1, "then": { "dead_letter": null } } }));
+    let retry = spec("p.state-dead-letter", "in", &table, json!({}));
+    assert!(find_cycle(&called("retry"), &retry, [(&called("p"), &*first)].into_iter()).is_some());
+    let mut image = nothing();
+    image.apply(&put("p", first, layout(10, false))).expect("it is stored");
+    image.apply(&put("retry", retry, layout(20, false))).expect("it is stored");
 }
 
 #[test]
@@ -129,7 +141,7 @@ fn each_part_of_sql_names_its_modules() {
 fn the_bytes_of_declarations_stay_as_they_are() {
     let function = Command::DeclareFunction { name: ModuleName::new("f").expect("a name"), declaration: None };
     let command = Command::All(vec![declare(Some("{}")), function]);
-    let bytes = r#"{"format":7,"command":{"all":[{"declare":{"name":"q","declaration":"{}"}},{"declare_function":{"name":"f","declaration":null}}]}}"#;
+    let bytes = r#"{"format":19,"command":{"all":[{"declare":{"name":"q","declaration":"{}"}},{"declare_function":{"name":"f","declaration":null}}]}}"#;
     assert_eq!(String::from_utf8(command.to_bytes()).expect("JSON"), bytes);
     assert_eq!(Command::from_bytes(bytes.as_bytes()), Ok(command));
 }

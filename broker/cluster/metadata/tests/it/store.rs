@@ -117,7 +117,6 @@ fn an_entry_of_another_epoch_is_skipped_and_the_others_apply_without_a_change_of
     let command = Command::ChangeTiers(vec![stale, entry(&image, publish(0, 10))]);
     assert_eq!((image.apply(&command), row(&image).end), (Ok(Applied::Rows { changed: 1 }), Offset(10)));
     assert!(Arc::ptr_eq(&topic, &image.topics[&name()]));
-    assert!(command.to_bytes().starts_with(br#"{"format":8,"#));
 }
 
 #[test]

@@ -273,7 +273,7 @@ fn an_upgrade_moves_no_partition_until_the_next_version_of_the_module() {
     // Releases before 0.4.0 stored the setting, and left the assignment to the leader.
     let mut with_setting = Consumers::new("range");
     with_setting.set_assignor(Some(MODULE));
-    consumers.world.log.0.splice(..0, with_setting.world.log.0);
+    consumers.world.prepend_log(with_setting.world.log);
     consumers.fail_over();
     consumers.assert_no_rebalance();
     assert_eq!(consumers.shares(), leaders_shares());

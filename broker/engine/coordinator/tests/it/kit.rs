@@ -198,6 +198,12 @@ impl World {
         self.take(step)
     }
 
+    /// Adds records that the coordinator reads at its next restart.
+    pub(crate) fn prepend_log(&mut self, earlier: Log) {
+        self.log.0.splice(..0, earlier.0);
+        self.visible = self.log.visible();
+    }
+
     /// A member joins with the usual time-outs.
     pub(crate) fn joins(&mut self, id: &str) {
         self.join(new_member(id)).expect("it may join");

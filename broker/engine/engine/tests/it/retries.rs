@@ -288,7 +288,7 @@ async fn a_partly_compacted_request_is_not_stored_again_in_new_partitions() {
     create(&engine, "t", 1, &[("cleanup.policy", json!("compact"))]).await;
     let keys = ["a", "b", "c", "d", "e", "f"];
     let stored = offsets(&send_once(&engine, key("k"), keys.map(|key| record(key, "old")).to_vec()).await);
-    let change = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
+    let change = AlterTopic { partitions: Some(3), may_move_keys: true, ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
     // Some of its records are replaced by newer ones, then all.
     for replaced in [&keys[..2], &keys[..]] {

@@ -65,8 +65,8 @@ pub(crate) struct RedriveCommand {
     /// Send all dead letters to this topic instead of their original topics or queues.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// Never store a record a second time, even with --yes.
-    #[arg(long, conflicts_with = "to", hide = true)]
+    /// Return dead letters only to their queues, even with --yes.
+    #[arg(long, conflicts_with = "to")]
     to_queue: bool,
     /// Where to start in partitions without committed offsets: `earliest`, `latest`, a date or `time:MS`. [default:
     /// earliest, if all their dead letters are less than a day old]

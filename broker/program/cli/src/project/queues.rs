@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use levada_api::strict::pointer_token;
 use levada_api::{ChangeAction, PlannedChange, PutQueue, PutWebhook, Queue, SqlPlan, Webhook};
 use levada_client::Client;
+use levada_model::json::to_tree;
 use levada_model::limits::{WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_TIMEOUT_MS_DEFAULT};
 use levada_model::{CollectTree, DefinitionKind, GroupName, QueueConfig, TopicName, ordered};
 use levada_webhooks::{WebhookError, check_document};
@@ -65,7 +66,7 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         }
         if has_webhook && folder.takes(DefinitionKind::Webhook, &name) {
             let webhook = client.webhook(&name).await?;
-            let mut members = json!(request_of(&webhook));
+            let mut members = to_tree(&request_of(&webhook))?;
             members["url"] = variable(&format!("WEBHOOK_{name}_URL"));
             let mut variables = vec![plain(&members["url"]["env"])];
             for header in &webhook.header_names {
@@ -122,21 +123,20 @@ fn plan_webhook<'a>(
     let has_headers = !headers.is_empty();
     let mut names: Vec<_> = headers.keys().map(|name| name.to_lowercase()).collect();
     ordered::sort(&mut names);
-    let mut new = json!(PutWebhook {
+    let mut new = to_tree(&PutWebhook {
         url,
         concurrency: put.concurrency.or(Some(WEBHOOK_CONCURRENCY_DEFAULT)),
         timeout_ms: put.timeout_ms.or(Some(WEBHOOK_TIMEOUT_MS_DEFAULT)),
         headers: None,
         secret: None,
         ..put.clone()
-    });
+    })?;
     new["headers"] = json!(names);
-    let stored = old.as_ref().map(|old| {
-        let mut stored = json!(request_of(old));
-        stored["headers"] =
-            json!(old.header_names.iter().map(|name| name.to_lowercase()).collect_tree::<BTreeSet<_>>());
-        stored
-    });
+    let mut stored = None;
+    if let Some(old) = &old {
+        let names: BTreeSet<_> = old.header_names.iter().map(|name| name.to_lowercase()).collect_tree();
+        stored.insert(to_tree(&request_of(old))?)["headers"] = json!(names);
+    }
     let mut change = PlannedChange::between("webhook", entry.name, stored.as_ref(), &new);
     if old.is_none() && put.secret.is_none() {
         change.notes.push("its secret is random, and is not printed: to check signatures, give it a secret".to_owned());

@@ -80,7 +80,8 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
 fn a_backup_has_the_topics_that_are_older_than_the_object_storage() {
     let dir = TempDir::new().expect("a temporary directory");
     let url = format!("--store-url=file://{}/bucket", dir.path().display());
-    let (data, restored) = (dir.path().join("data"), dir.path().join("restored"));
+    let data = dir.path().join("data");
+    let restored = dir.path().join("restored");
     let server = Server::on(&data, &[]);
     server.levada(&["topic", "create", "orders"]).ok();
     server.levada(&["topic", "create", "prices", "--config", "cleanup.policy=compact"]).ok();

@@ -185,7 +185,7 @@ async fn leader_epochs_have_their_true_ends_and_a_gap_has_the_epoch_of_its_offse
     abort(&broker, open_transaction(&broker, "one", 1).await).await;
     // A partition that becomes active again gets the next epoch.
     for partitions in [1, 2, 1, 2] {
-        let change = AlterTopic { partitions: Some(partitions), ..AlterTopic::default() };
+        let change = AlterTopic { partitions: Some(partitions), may_move_keys: true, ..AlterTopic::default() };
         broker.engine.alter_topic(&me(), &name("t"), change).await.expect("it is changed");
     }
     store(&mut client, 1, batch(&["a"])).await;

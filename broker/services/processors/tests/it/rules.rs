@@ -152,7 +152,10 @@ fn rules_that_cannot_be_used_stop_the_processor_until_they_are_mended() {
         for (rule, text) in [
             (record("bad", "1"), "module f: the module rejects the config: the test asked for it"),
             (record("a", "{"), r#"rule "a": its value is not JSON"#),
-            (record("a", "1e999"), r#"rule "a": a config cannot have its value: number out of range;"#),
+            (
+                record("a", "1e999"),
+                r#"rule "a": a config cannot have its value: expected a number within the range of doubles;"#,
+            ),
             (record("a", r#""\ud800""#), r#"rule "a": a config cannot have its value"#),
             // Too deep only as a part of the config.
             (record("a", &("[".repeat(126) + &"]".repeat(126))), r#"rule "a": a config cannot have its value"#),

@@ -355,7 +355,8 @@ fn rows_before_join(document: &ProcessorDocument, index: usize) -> Vec<(String, 
     vec![(format!("/sources/steps/{index}"), fixed_text(&(steps, columns, &document.after)))]
 }
 
-/// The text is stored, and compared with that of the next definition. It has the members of objects in the order of a tree.
+/// The text is stored, and compared with that of the next definition. It has the members of objects in the order of a
+/// tree.
 fn fixed_text(part: &impl Serialize) -> String {
     to_tree(part).expect("a planned document has few levels").to_string()
 }

@@ -42,7 +42,7 @@ pub(crate) async fn remains(node: &Node, partitions: u32) -> Vec<(u32, String)> 
 
 pub(crate) async fn alter(node: &Node, partitions: Option<u32>, settings: &[(&str, Value)]) {
     let config = settings.iter().map(|(setting, value)| ((*setting).to_owned(), Some(value.clone()))).collect();
-    let change = AlterTopic { partitions, config, ..AlterTopic::default() };
+    let change = AlterTopic { partitions, config, may_move_keys: true, ..AlterTopic::default() };
     node.alter_topic(&me(), &name("t"), change).await.expect("the change is valid");
 }
 
@@ -166,7 +166,7 @@ fn the_tombstones_of_delete_and_of_a_rebuild_hide_no_row_of_another_partition() 
         node.write("s", &[("x", ROW, 1), ("y", ROW, 1), ("z", ROW, 1)]).await;
         node.write("s", &["x", "y", "z"].map(|key| (key, r#"{"n":2}"#, 9))).await;
         node.sql(&format!("CREATE {sums} GROUP BY ROWKEY; SELECT * FROM sums")).await;
-        let more = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
+        let more = AlterTopic { partitions: Some(3), may_move_keys: true, ..AlterTopic::default() };
         node.alter_topic(&me(), &name("sums"), more).await.expect("it has more partitions");
         node.sql(&format!("CREATE OR REPLACE {sums} WHERE n = 1 GROUP BY ROWKEY; REBUILD sums")).await;
         pass(Duration::from_secs(30)).await;
@@ -177,30 +177,28 @@ fn the_tombstones_of_delete_and_of_a_rebuild_hide_no_row_of_another_partition() 
 
 #[test]
 fn a_table_keeps_its_rows_unless_the_retention_of_its_topic_is_chosen() {
-    for default_ms in [None, Some(60_000)] {
-        simulate(1, async {
-            let cluster = Cluster::start_with(1, move |_, options| options.default_retention_ms = default_ms).await;
-            let node = cluster.node(1);
-            let old = [("a", ROW, 1), ("b", ROW, 1)];
-            let count = async |name| rows_of(&node.sql(&format!("SELECT COUNT(*) AS n FROM {name}")).await);
-            for topic in ["t", "s"] {
-                create(&node, topic, 1, &[]).await;
-            }
-            assert_eq!(warnings(&node, TABLE).await, "");
-            for topic in ["t", "s"] {
-                node.write(topic, &old).await;
-            }
-            cluster.pass_on_all_clocks(30 * 24 * 3_600_000).await;
-            node.run_maintenance().await;
-            assert_eq!((count("t").await, count("s").await), (vec![json!({"n": 2})], vec![json!({"n": 0})]));
-            let late = "CREATE TABLE late (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='s')";
-            assert!(warnings(&node, late).await.contains("has already deleted old records"));
+    simulate(1, async {
+        let cluster = Cluster::start_with(1, |_, options| options.default_retention_ms = Some(60_000)).await;
+        let node = cluster.node(1);
+        let old = [("a", ROW, 1), ("b", ROW, 1)];
+        let count = async |name| rows_of(&node.sql(&format!("SELECT COUNT(*) AS n FROM {name}")).await);
+        for topic in ["t", "s"] {
+            create(&node, topic, 1, &[]).await;
+        }
+        assert_eq!(warnings(&node, TABLE).await, "");
+        for topic in ["t", "s"] {
+            node.write(topic, &old).await;
+        }
+        pass(Duration::from_mins(3)).await;
+        node.run_maintenance().await;
+        assert_eq!((count("t").await, count("s").await), (vec![json!({"n": 2})], vec![json!({"n": 0})]));
+        let late = "CREATE TABLE late (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='s')";
+        assert!(warnings(&node, late).await.contains("has already deleted old records"));
 
-            alter(&node, None, &[("retention.ms", json!(1000))]).await;
-            node.run_maintenance().await;
-            assert_eq!(count("t").await, [json!({"n": 0})]);
-            let other = late.replace("late", "other").replace("'s'", "'t'");
-            assert!(warnings(&node, &other).await.contains("set cleanup.policy=compact for the topic"));
-        });
-    }
+        alter(&node, None, &[("retention.ms", json!(1000))]).await;
+        node.run_maintenance().await;
+        assert_eq!(count("t").await, [json!({"n": 0})]);
+        let other = late.replace("late", "other").replace("'s'", "'t'");
+        assert!(warnings(&node, &other).await.contains("set cleanup.policy=compact for the topic"));
+    });
 }

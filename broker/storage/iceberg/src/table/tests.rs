@@ -460,7 +460,9 @@ fn a_decimal_of_each_precision_holds_its_extremes_exactly_through_a_merge_and_re
         assert_eq!(stored.column("n"), expected, "{precision}");
         let are_bad: Vec<_> = stored.column("record_error").iter().map(Value::is_string).collect();
         assert_eq!(are_bad, [false, false, false, false, true, true, true], "{precision}");
-        let field = &stored.metadata()["schemas"][1]["fields"][RECORD_COLUMNS];
+        let metadata = stored.metadata();
+        let field =
+            &metadata["schemas"].as_array().and_then(|all| all.last()).expect("a schema")["fields"][RECORD_COLUMNS];
         assert_eq!(field["type"], format!("decimal({precision}, 1)"));
     }
 }

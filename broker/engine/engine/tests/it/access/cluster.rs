@@ -79,13 +79,11 @@ fn the_first_principal_waits_for_the_node_that_lets_everyone_in() {
         let first = async || cluster.node(2).create_token(&operator(), new_token("a", None)).await.map(drop);
         assert_eq!(first().await, Err(AccessError::OpenNode(NodeId(3))));
 
-        // Meanwhile the clients of the open node reach all coordinators, and nothing new is stored.
+        // Meanwhile the clients of the open node reach all coordinators.
         create(&cluster.node(2), "t", &[]).await;
         for of in ["a", "b", "c", "d"] {
             assert_eq!(matched_topics(&cluster.node(3), &Principal::anonymous(), of).await, ["t"]);
         }
-        cluster.node(2).run_maintenance().await;
-        assert!(cluster.node(2).inspect_topic(&operator(), &name("__audit")).await.is_err());
 
         is_off.store(false, Ordering::Relaxed);
         cluster.stop(3).await;

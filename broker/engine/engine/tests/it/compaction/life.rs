@@ -158,7 +158,7 @@ async fn a_partition_dropped_during_a_pass_is_omitted_and_the_others_are_reporte
     };
     tokio::task::yield_now().await;
     // It is empty.
-    let change = AlterTopic { partitions: Some(1), ..AlterTopic::default() };
+    let change = AlterTopic { partitions: Some(1), may_move_keys: true, ..AlterTopic::default() };
     engine.alter_topic(&me(), &name("t"), change).await.expect("altered");
     gate.open();
     let compacted = asked.await.expect("no panic").expect("it is compacted");

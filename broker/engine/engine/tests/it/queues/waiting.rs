@@ -1,5 +1,5 @@
-//! Records that wait: they block no others, and neither they nor dead letters expire under a retention that nobody chose
-//! for them. Not here: the cost of many (`levada_coordinator`).
+//! Records that wait: they block no others, and neither they nor dead letters expire under a retention that nobody
+//! chose for them. Not here: the cost of many (`levada_coordinator`).
 
 use levada_engine::{Acknowledgement, ProduceRecord, RangeAcknowledgements, ShareFetch, ShareHeartbeat, new_lock_id};
 use levada_harness::{Bench, START, alter};

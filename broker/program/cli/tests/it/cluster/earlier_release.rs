@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::nodes::Nodes;
 use crate::module_proofs::broker::{Broker, texts};
-use crate::program::{Printed, Server, http_client};
+use crate::program::{Printed, Server, http_client, slowly};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../engine/engine/tests/fixtures");
 /// A restored node trusts the present date, so its retention would delete the records of a fixture.
@@ -51,18 +51,18 @@ impl Exchange {
             request = request.header("Content-Type", "application/json").body(body.clone());
         }
         let response: Value = request.send().await.expect("a response").json().await.expect("JSON");
-        if extends(&without_progress(&response), &without_progress(&self.response)) {
+        if extends(&without_notices(&response), &without_notices(&self.response)) {
             return Ok(());
         }
         Err(format!("{} returns\n{response}\ninstead of\n{}", self.request, self.response))
     }
 }
 
-/// A query may send such a line at any time.
-fn without_progress(response: &Value) -> Value {
+/// A query may send its progress at any time, and the warning about its release is new.
+fn without_notices(response: &Value) -> Value {
     let mut response = response.clone();
     if let Some(Value::Array(lines)) = response.get_mut("lines") {
-        lines.retain(|line| line["type"] != "progress");
+        lines.retain(|line| line["type"] != "progress" && line["code"] != "earlier-release");
     }
     response
 }
@@ -95,6 +95,21 @@ fn store_flag(nodes: &Nodes) -> String {
 /// Spaces separate the arguments.
 fn command(server: &Server, line: &str) -> Printed {
     server.levada(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Queries from before feature level 15 carry a warning until a user accepts it.
+fn accept_early_queries(server: &Server, results: &[&str]) {
+    let is_warned = |result| {
+        let printed = server.pipe(&["sql"], format!("DESCRIBE {result}"));
+        printed.err.contains("an early release has planned its query")
+    };
+    for result in results {
+        assert!(is_warned(result), "{result}");
+        slowly().block_until("the warning is accepted", || {
+            server.pipe(&["sql"], format!("ACCEPT WARNINGS OF {result}"));
+            !is_warned(result)
+        });
+    }
 }
 
 /// Spaces separate the expected rows.

@@ -59,7 +59,7 @@ fn entries(help: &str) -> Vec<(&str, String)> {
 fn facts(entry: &str) -> Vec<String> {
     let line = entry.replace('\n', " ");
     // The help omits the `=` of a variable whose value it hides.
-    let variable = between(&line, "[env: ", ']').map(|name| format!("${}", name.trim_end_matches('=')));
+    let variable = between(&line, "[env: ", ']').map(|name| format!("${}", name.split('=').next().unwrap_or(name)));
     let short_list = between(&line, "[possible values: ", ']').into_iter().flat_map(|values| values.split(", "));
     let long_list = entry.lines().skip_while(|line| *line != "Possible values:");
     let long_list = long_list.filter_map(|line| line.strip_prefix("- ")?.split(':').next());

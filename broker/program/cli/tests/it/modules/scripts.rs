@@ -130,7 +130,7 @@ fn a_clone_keeps_the_digits(server: &Server) {
     server.pipe(&["produce", "digits"], value).ok();
     assert_eq!(server.levada(&["consume", "digits", "--filter=module:clone", "--template=%v"]).ok().trim(), value);
     for (value, warns) in [(value, false), ("[1.000000000000000001,1.000000000000000002]", true)] {
-        let printed = server.pipe(&["module", "dry-run", "clone"], value);
+        let printed = server.pipe(&["module", "dry-run", "clone", "--format=json"], value);
         assert_eq!(printed.err.contains("may have the last digits of another number"), warns, "{printed:?}");
     }
 }

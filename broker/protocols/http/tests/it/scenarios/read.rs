@@ -91,7 +91,7 @@ async fn cursors_out_of_range(harness: &Harness) {
 /// A cursor at `offset` (below 128) of partition 0, in the format of the server.
 fn cursor(topic_id: &str, offset: u8) -> String {
     let id: uuid::Uuid = topic_id.parse().expect("a UUID");
-    let mut bytes = [&[1_u8][..], id.as_bytes(), &[0, offset]].concat();
+    let mut bytes = [&[4_u8][..], id.as_bytes(), &[1, 0, 0, offset, 0]].concat();
     let digest = Sha256::digest(&bytes);
     bytes.extend_from_slice(&digest[..4]);
     URL_SAFE_NO_PAD.encode(bytes)

@@ -123,7 +123,7 @@ fn a_controller_without_the_url_does_not_put_the_store_of_a_cluster_into_its_dir
 }
 
 #[test]
-fn a_directory_keeps_its_format_until_a_topic_uses_the_store() {
+fn a_directory_has_no_rows_of_the_store_until_a_topic_uses_the_store() {
     simulate(1, async {
         let site = Site::start_with(1, |_, options| use_default_store(options)).await;
         create_on(&site, &[&[1]], &[]).await;
@@ -137,7 +137,7 @@ fn a_directory_keeps_its_format_until_a_topic_uses_the_store() {
             maintain(&site).await;
             site.stop(1).await;
             let file = String::from_utf8_lossy(&site.disk(1).contents("data/metadata.redb")).into_owned();
-            assert_eq!([r#"{"format":5,"row""#, "stored_topics"].map(|text| file.contains(text)), [is_used; 2]);
+            assert_eq!(file.contains("stored_topics"), is_used);
             site.restart(1).await;
             assert_eq!(starts(&site, 1), (0, if is_used { 6 } else { 0 }));
         }

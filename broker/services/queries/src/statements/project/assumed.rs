@@ -193,7 +193,8 @@ impl Attempt<'_> {
             }
             let tree = |document| to_tree(&document).map_err(|error| SqlError::invalid(self.span, error.to_string()));
             let stored = old.document.parse::<ProcessorDocument>().ok();
-            let (before, after) = (tree(stored.as_ref())?, tree(Some(&document))?);
+            let before = tree(stored.as_ref())?;
+            let after = tree(Some(&document))?;
             change = PlannedChange::between("processor", name.as_str(), Some(&before), &after);
             let conflict = match self.image.states.get(&name) {
                 Some(state) if !state.is_empty => state.conflict(&spec),

@@ -70,7 +70,7 @@ fn key_columns_keep_their_selected_places_and_the_key_keeps_its_order() {
 }
 
 #[test]
-fn an_older_table_keeps_the_order_of_its_columns_until_it_is_dropped() {
+fn an_older_table_keeps_the_order_of_its_columns_until_it_is_rebuilt() {
     on_one_node(async |node| {
         node.sql(&format!("{SALES}; CREATE {BY_ITEM}")).await;
         make_older(&node, "b").await;
@@ -78,8 +78,6 @@ fn an_older_table_keeps_the_order_of_its_columns_until_it_is_dropped() {
             assert_eq!(column_names(&node, "b").await, "item shop n");
             node.sql(&statement).await;
         }
-        assert_eq!(column_names(&node, "b").await, "item shop n");
-        node.sql(&format!("DROP TABLE b DELETE TOPIC; CREATE {BY_ITEM}")).await;
         assert_eq!(column_names(&node, "b").await, "shop item n");
     });
 }

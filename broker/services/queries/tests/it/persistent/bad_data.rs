@@ -51,7 +51,7 @@ fn each_row_of_an_aggregate_that_the_sink_refuses_is_a_dead_letter() {
         let values = ["a", &long, "bc", &long].map(|group| json!({ "g": group }).to_string());
         node.write("s", &values.each_ref().map(|value| ("k", value.as_str(), 1))).await;
         assert_eq!(current(&results(&node, "out").await).into_keys().collect::<Vec<_>>(), ["a", "bc"]);
-        let letters = stored(&node, "s.dead-letter").await;
+        let letters = stored(&node, "out.state-dead-letter").await;
         assert_eq!((letters[0].key_text(), column(&letters, "n")), (long, json!([1, 2])));
         assert_warns(&node, "out", &["the row of key"]).await;
     });

@@ -141,7 +141,7 @@ fn a_start_a_new_text_another_writer_and_other_partitions_write_only_the_differe
         node.write("plain", &[("foreign", "{}", 1), ("2", "{}", 1)]).await;
         pass(Duration::from_secs(1)).await;
         assert_eq!(read(&node, "plain", "n").await, (json!([1, 1]), String::new()));
-        let more = AlterTopic { partitions: Some(7), ..AlterTopic::default() };
+        let more = AlterTopic { partitions: Some(7), may_move_keys: true, ..AlterTopic::default() };
         node.alter_topic(&me(), &name("plain"), more).await.expect("it is altered");
         node.sql("INSERT INTO staff VALUES (2, 'a', 5), (3, 'a', 6)").await;
         assert_eq!(read(&node, "plain", "n").await, (json!([5, 6]), String::new()));

@@ -94,7 +94,7 @@ fn a_function_after_a_join_loses_and_repeats_no_row_while_the_host_is_busy() {
         host.0.busy.store(false, Ordering::SeqCst);
         assert_eq!(column(&results(&node, "out").await, "a"), json!(["AP", "BP"]));
         assert_eq!(total(&node, "out", |task| task.errors).await, 1);
-        assert_eq!(stored(&node, "s.dead-letter").await.len(), 1);
+        assert_eq!(stored(&node, "out.state-dead-letter").await.len(), 1);
     });
 }
 

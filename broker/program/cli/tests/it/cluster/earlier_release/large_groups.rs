@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use serde_json::json;
 
-use super::unpack;
+use super::{accept_early_queries, unpack};
 use crate::program::Server;
 
 /// 10:00 on the day of the fixture.
@@ -21,6 +21,7 @@ const MEMORY: &str = "--streams-memory-bytes=4194304";
 fn large_accumulators_become_entries_and_grow_beyond_the_old_limit() {
     let nodes = unpack("node-4c4060a5");
     let mut server = Server::on(&nodes.path(1), &[MEMORY]);
+    accept_early_queries(&server, &["reach", "sessions", "teams", "hours"]);
     visit(&server, 6, 550..650);
     visit(&server, 36, 950..1_020);
     change_players(&server, 1_000..1_100, true);

@@ -6,7 +6,7 @@ use levada_access::ScramMechanism;
 use levada_harness::Wait;
 use serde_json::Value;
 
-use super::{NO_MAINTENANCE, command, repeat_exchanges, store_flag, unpack, wait_for_rows};
+use super::{NO_MAINTENANCE, accept_early_queries, command, repeat_exchanges, store_flag, unpack, wait_for_rows};
 use crate::cluster::nodes::Nodes;
 use crate::program::{Server, levada};
 use crate::queues::Endpoint;
@@ -142,12 +142,7 @@ async fn continue_the_processors(server: &Server) {
     server.pipe(&["sql"], sales).ok();
     let visits = [0, 1_500, 2_999, 3_000].map(|number| format!("{{\"visitor\":\"{number:04}{}\"}}\n", "x".repeat(996)));
     server.pipe(&["produce", "visits"], visits.concat()).ok();
-    for result in ["largest", "running"] {
-        let printed = server.pipe(&["sql"], format!("SELECT * FROM {result}"));
-        assert!(printed.err.contains("an early release has planned its query"), "{printed:?}");
-        let accept = async || server.pipe(&["sql"], format!("ACCEPT WARNINGS OF {result}")).code == Some(0);
-        Wait::patient().until("the warning is accepted", accept).await;
-    }
+    accept_early_queries(server, &["largest", "running", "visitors"]);
     for (query, expected) in [
         ("ROWKEY FROM paid ORDER BY 1", "A D"),
         ("ROWKEY FROM unpaid ORDER BY 1", "B C"),

@@ -101,7 +101,7 @@ fn the_sink_of_a_processor_is_marked_until_its_own_rebuild() {
 fn a_row_comes_after_the_tombstone_in_its_earlier_partition() {
     on_one_node(async |node| {
         start_shop(&node).await;
-        let more = AlterTopic { partitions: Some(5), ..AlterTopic::default() };
+        let more = AlterTopic { partitions: Some(5), may_move_keys: true, ..AlterTopic::default() };
         node.alter_topic(&me(), &name("sums"), more).await.expect("it has more partitions");
         node.sql("INSERT INTO orders VALUES ('a', 1, 'paid'), ('b', 1, 'paid'), ('c', 1, 'paid')").await;
         let before = results(&node, "sums").await;
