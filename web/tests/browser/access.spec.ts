@@ -153,7 +153,6 @@ test.describe('with a login', () => {
     await produce('logs.a');
 
     await page.getByRole('link', { name: 'Limit storage' }).click();
-    await dialog.getByLabel('Match').selectOption('prefix');
     await dialog.getByLabel('Prefix').fill('logs.');
     await dialog.getByLabel('Maximum size').fill('1 KiB');
     await page.keyboard.press('Enter');
