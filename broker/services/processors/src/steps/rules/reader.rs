@@ -348,8 +348,8 @@ fn check_rules_size(rules: &BTreeMap<&str, &RawValue>) -> Result<(), String> {
 /// Checks that a config can have this value. The syntax of JSON allows more: `1e999`, half of a surrogate pair, and any
 /// depth.
 fn check_value(key: &str, value: &RawValue) -> Result<(), String> {
-    // In the config, a rule is two levels deep.
-    let Err(error) = read_tree(format!("[[{value}]]")) else { return Ok(()) };
+    // In the config, a rule is two levels deep. A module's `serde_json` reads one level less than `read_tree`.
+    let Err(error) = read_tree(format!("[[[{value}]]]")) else { return Ok(()) };
     let cause = error.cause();
     Err(describe_rule(key.as_bytes(), &format!("a config cannot have its value: {cause}")))
 }
