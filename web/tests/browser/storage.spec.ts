@@ -10,7 +10,7 @@ test('a topic gets tiered storage, a table and a backup, and an outage shows its
   broker,
 }) => {
   const main = page.getByRole('main');
-  await broker.createTopic('clicks');
+  await broker.createTopic('clicks', 1, { 'remote.storage.enable': false });
   await broker.createTopic('orders', 1, { 'segment.bytes': 1024, 'local.retention.bytes': 0 });
   await broker.produce('orders', [{ value: { total: 1 }, key: 'k'.repeat(1024) }]);
   await broker.produce('orders', [{ value: { total: 2 } }, { value_text: 'no JSON' }]);
