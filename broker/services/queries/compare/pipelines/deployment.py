@@ -147,7 +147,7 @@ def put_source(site: Site, old: Project, new: Project, source: Source) -> None:
     elif before is None:
         site.request("POST", "v1/topics", {"name": source.name, "partitions": source.partitions, "config": files.topic_config(new, source)})
     elif before.partitions != source.partitions:
-        site.request("PATCH", f"v1/topics/{source.name}", {"partitions": source.partitions})
+        site.request("PATCH", f"v1/topics/{source.name}", {"partitions": source.partitions, "accept_loss": True})
     if source.has_schema() and (before is None or files.schema(before) != files.schema(source)):
         site.request("POST", f"subjects/{source.name}-value/versions", files.schema(source))
 
