@@ -1,6 +1,9 @@
 // Reads the text of a user's file, which may be compressed with gzip, and may be UTF-16. Not here: what the
 // text means.
 
+/** How many bytes at the start of a file must not be zero, unless its encoding is known. */
+const START_BYTES = 256;
+
 /**
  * Yields the text in pieces, without a byte order mark. Each piece comes with the number of file bytes read
  * so far.
@@ -21,9 +24,14 @@ export async function* readPieces(
   const isPacked = first === 0x1f && second === 0x8b;
   const reader = (isPacked ? stored.pipeThrough(new DecompressionStream('gzip')) : stored).getReader();
   let decoder: TextDecoder | undefined;
+  let hasZeroByte = false;
   try {
     for (let read = await reader.read(); !read.done; read = await reader.read()) {
-      decoder ??= new TextDecoder(detectEncoding(read.value) ?? encoding, { fatal: true });
+      const known = decoder?.encoding ?? markedEncoding(read.value) ?? encoding;
+      // ASCII in UTF-16 is valid UTF-8, so the decoder would accept it.
+      hasZeroByte = !known && read.value.subarray(0, START_BYTES).includes(0);
+      if (hasZeroByte) break;
+      decoder ??= new TextDecoder(known, { fatal: true });
       yield [decoder.decode(read.value, { stream: true }), bytes];
     }
     decoder?.decode();
@@ -33,6 +41,11 @@ export async function* readPieces(
   } finally {
     // A stream that has failed rejects this with the same error.
     reader.cancel().catch(() => undefined);
+  }
+  if (hasZeroByte) {
+    throw new Error(
+      'The file has a zero byte, like UTF-16 without a byte order mark. Save it as UTF-8, or name its encoding.',
+    );
   }
 }
 
@@ -46,13 +59,10 @@ export async function readText(file: Blob, encoding?: string, charactersMax = In
   return text;
 }
 
-/**
- * Detects the encoding by the byte order mark, or by the zero bytes that UTF-16 has in the first two
- * characters.
- */
-function detectEncoding([a, b, c, d]: Uint8Array): string | undefined {
+/** The encoding that a byte order mark names. */
+function markedEncoding([a, b, c]: Uint8Array): string | undefined {
   if (a === 0xef && b === 0xbb && c === 0xbf) return 'utf-8';
-  if ((a === 0xff && b === 0xfe) || (a && b === 0 && c && d === 0)) return 'utf-16le';
-  if ((a === 0xfe && b === 0xff) || (a === 0 && b && c === 0 && d)) return 'utf-16be';
+  if (a === 0xff && b === 0xfe) return 'utf-16le';
+  if (a === 0xfe && b === 0xff) return 'utf-16be';
   return undefined;
 }

@@ -23,11 +23,16 @@ test.each([
   ['UTF-8', Buffer.from(TEXT)],
   ['UTF-8 with a mark', Buffer.from(`\uFEFF${TEXT}`)],
   ['UTF-16 with a mark', Buffer.from(`\uFEFF${TEXT}`, 'utf16le')],
-  ['UTF-16 without a mark', Buffer.from(TEXT, 'utf16le')],
   ['big-endian UTF-16', Buffer.from(`\uFEFF${TEXT}`, 'utf16le').swap16()],
   ['packed UTF-16', gzipSync(Buffer.from(`\uFEFF${TEXT}`, 'utf16le'))],
 ])('a file in %s has its text', async (_, bytes) => {
   expect(await readText(new Blob([new Uint8Array(bytes)]))).toBe(TEXT);
+});
+
+test('UTF-16 without a mark is an error, unless the encoding is named', async () => {
+  const file = new Blob([new Uint8Array(Buffer.from(TEXT, 'utf16le'))]);
+  await expect(readText(file)).rejects.toThrow('like UTF-16 without a byte order mark');
+  expect(await readText(file, 'utf-16le')).toBe(TEXT);
 });
 
 test('bytes that the encoding does not have are an error, and are not replaced', async () => {
