@@ -1,8 +1,7 @@
 //! The task that runs the Raft core and owns its timers.
 //!
-//! The timers of `openraft` 0.9 are off. They lack two rules: a node asks before it begins an election, so that it does
-//! not depose a working leader, and a leader without a majority steps down. Timers only decide when to try; safety is
-//! Raft's.
+//! The timers of `openraft` are off. Its deadlines are fixed, so a slow disk or a large command exceeds them, and its
+//! leader never steps down for lack of a majority. Timers only decide when to try; safety is Raft's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,22 +10,23 @@ use std::time::Duration;
 
 use levada_model::Vital;
 use levada_threads::random_id;
-use openraft::{Config, EmptyNode, RaftMetrics, SnapshotPolicy};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{Config, RaftMetrics, SnapshotPolicy, StepDownPolicy};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::member::{Member, QuorumOptions, Status};
+use crate::member::{Member, QuorumOptions, Raft, StateStorage, Status};
 use crate::network::{Network, Request, Response};
-use crate::storage::{LogStorage, StateStorage};
-use crate::types::{Membership, Raft, is_majority};
+use crate::storage::LogStorage;
+use crate::types::{Membership, Types, is_majority, is_only_voter};
 
 /// A leader steps down when it has had no links to a majority for this number of election timeouts.
 const STEP_DOWN_TIMEOUTS: u32 = 3;
 /// The duration that stands in for a disabled timer.
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-type Metrics = RaftMetrics<u32, EmptyNode>;
+type Metrics = RaftMetrics<Types>;
 
 /// Runs one core after the other, until the member stops. A core ends on a full disk, and when its leader steps down.
 pub(crate) async fn run(member: Arc<Member>, node: u32) {
@@ -51,14 +51,20 @@ pub(crate) async fn run(member: Arc<Member>, node: u32) {
 }
 
 fn config(options: &QuorumOptions) -> Config {
-    let lease_ms = u64::try_from(options.lease().as_millis()).unwrap_or(DAY_MS).max(2);
     Config {
         enable_tick: false,
-        // Also the core's deadline for an append. Requests have their own, which depends on their size.
+        enable_elect: false,
+        // A former leader asks for a pre-vote like any other node. Otherwise each step-down would begin an election.
+        enable_leader_restore: Some(false),
+        removed_leader_step_down: StepDownPolicy::Never,
+        // The core's deadlines for requests. These have their own, which depend on their size.
         heartbeat_interval: DAY_MS,
-        // The core's deadline for a vote, and its lease. The range has one number, so nothing in the core is random.
-        election_timeout_min: lease_ms - 1,
-        election_timeout_max: lease_ms,
+        install_snapshot_timeout: DAY_MS,
+        election_timeout_min: 2 * DAY_MS,
+        // The core's lease, without which it drops proposals. The range has one number, so nothing is random.
+        election_timeout_max: 2 * DAY_MS + 1,
+        // A stale replica of a node has fewer entries than that node has confirmed.
+        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.kept_entries.max(1)),
         max_in_snapshot_log_to_keep: options.kept_entries,
         ..Config::default()
@@ -80,6 +86,9 @@ async fn wait_for_disk(member: &Arc<Member>) -> bool {
 }
 
 async fn run_core(member: &Arc<Member>, node: u32, raft: Raft) -> Result<(), String> {
+    if member.status.read(Status::leads_alone) && is_only_voter(&member.newest_members(), node) {
+        elect_alone(&raft).await?;
+    }
     member.status.modify(|status| status.raft = status.fault.is_none().then(|| raft.clone()));
     let now = Instant::now();
     let mut timers = Timers {
@@ -99,13 +108,26 @@ async fn run_core(member: &Arc<Member>, node: u32, raft: Raft) -> Result<(), Str
     };
     drop(timers);
     let stepped_down = member.status.modify(|status| status.raft.take().is_some());
-    // Only a fault of the disk leaves the only voter its term. A step-down can come while further voters are being
-    // added.
+    // After a fault of the disk, the only voter still counts as the leader. A step-down can come while further voters
+    // are being added.
     if stepped_down || !member.status.read(Status::leads_alone) {
         member.set_leader(None);
     }
     drop(raft.shutdown().await);
     ended
+}
+
+/// Every core begins as a follower. That of the only voter leads again before it gets a proposal, which it would drop.
+async fn elect_alone(raft: &Raft) -> Result<(), String> {
+    raft.trigger().elect(false).await.map_err(|error| error.to_string())?;
+    let elected = raft.wait(None).metrics(has_applied_own_entry, "the election of the only voter").await;
+    elected.map(drop).map_err(|error| error.to_string())
+}
+
+/// With an entry of its own term, the leader's state has all that earlier leaders committed.
+fn has_applied_own_entry(metrics: &Metrics) -> bool {
+    let writer = metrics.last_applied.map(|last| (last.leader_id.term, last.leader_id.node_id));
+    metrics.state.is_leader() && writer == Some((metrics.current_term, metrics.id))
 }
 
 /// The timers of one core.
@@ -133,7 +155,7 @@ impl Timers<'_> {
         loop {
             let metrics = reports.borrow_and_update().clone();
             metrics.running_state.as_ref().map_err(ToString::to_string)?;
-            let wake_at = if metrics.current_leader != Some(self.node) {
+            let wake_at = if !metrics.state.is_leader() {
                 Some(self.follow(&metrics))
             } else if self.may_lead(&metrics) {
                 self.lead(&metrics).await
@@ -167,9 +189,7 @@ impl Timers<'_> {
 
     /// Returns the time of the next heartbeat. A node without other members needs none.
     async fn lead(&mut self, metrics: &Metrics) -> Option<Instant> {
-        // With an entry of its own term, the leader's state has all that earlier leaders committed.
-        let is_current = metrics.last_applied.is_some_and(|last| last.leader_id == metrics.vote.leader_id);
-        self.member.set_leader(is_current.then_some(self.node));
+        self.member.set_leader(has_applied_own_entry(metrics).then_some(self.node));
         metrics.membership_config.nodes().nth(1)?;
         if self.heartbeat_at <= Instant::now() {
             self.heartbeat_at = Instant::now() + self.member.options.interval();
@@ -186,8 +206,10 @@ impl Timers<'_> {
         let options = &self.member.options;
         let silent_at = self.member.contacts.lock().leader.map(|at| at + options.election_timeout);
         if let Some(silent_at) = silent_at.filter(|at| now < *at) {
-            self.member.set_leader(metrics.current_leader);
-            if let Some(leader) = metrics.current_leader
+            // A leader that was removed from the members still has its own vote.
+            let leader = metrics.current_leader.filter(|leader| *leader != self.node);
+            self.member.set_leader(leader);
+            if let Some(leader) = leader
                 && self.heartbeat_at <= now
             {
                 self.heartbeat_at = now + options.election_timeout / 2;
@@ -216,7 +238,7 @@ impl Timers<'_> {
         self.campaign_at = Instant::now() + if is_granted { options.election_timeout } else { options.interval() };
         self.jitter = jitter(options);
         if is_granted {
-            drop(self.raft.trigger().elect().await);
+            drop(self.raft.trigger().elect(false).await);
         }
     }
 }

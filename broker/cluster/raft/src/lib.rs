@@ -6,6 +6,7 @@
 // What the crate needs, and what it stores and sends.
 mod error;
 mod host;
+mod runtime;
 mod types;
 
 // The state of one node, and what Raft needs of it.

@@ -11,11 +11,14 @@ use std::time::Duration;
 use levada_threads::{WatchedValue, run_blocking};
 use openraft::{EntryPayload, LogIdOptionExt};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::error::WriteError;
 use crate::host::{Host, Stored, Write};
-use crate::types::{Entry, LogHead, LogId, Machine, Membership, Progress, Raft, Vote, decode, encode, is_only_voter};
+use crate::types::{Entry, LogHead, LogId, Machine, Membership, Progress, Types, Vote, decode, encode, is_only_voter};
+
+pub(crate) type Raft = openraft::Raft<Types, StateStorage>;
 
 /// The settings of a node.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +60,13 @@ pub(crate) struct Member {
     pub(crate) abstains: AtomicBool,
     /// The last entry that the state on the disk includes. Locked during a write.
     stored: Mutex<Option<LogId>>,
+}
+
+/// A member as the state machine of one core.
+pub(crate) struct StateStorage {
+    pub(crate) member: Arc<Member>,
+    /// Dropped when its core applies nothing more.
+    pub(crate) _in_use: oneshot::Sender<()>,
 }
 
 pub(crate) struct Log {
@@ -115,7 +125,7 @@ impl Log {
     }
 
     /// The last change of the members after an entry.
-    pub(crate) fn members_after(&self, entry: Option<LogId>) -> Option<&Membership> {
+    fn members_after(&self, entry: Option<LogId>) -> Option<&Membership> {
         self.entries.range(entry.next_index()..).rev().find_map(|(_, entry)| match &entry.payload {
             EntryPayload::Membership(members) => Some(members),
             EntryPayload::Blank | EntryPayload::Normal(_) => None,
@@ -176,6 +186,13 @@ impl Member {
 
     pub(crate) fn machine(&self) -> Machine {
         self.status.read(|status| status.machine.clone())
+    }
+
+    /// Raft uses the last members in the log, committed or not.
+    pub(crate) fn newest_members(&self) -> Membership {
+        let machine = self.machine();
+        let log = self.log.lock();
+        log.members_after(machine.progress.last).unwrap_or(machine.members()).clone()
     }
 
     pub(crate) fn raft(&self) -> Option<Raft> {

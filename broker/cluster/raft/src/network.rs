@@ -1,32 +1,31 @@
 //! The requests between members: how they are sent, and how they are answered.
 
+use std::iter;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_model::NodeId;
 use levada_replication::{EntryKind, VoterLog};
 use levada_threads::run_blocking;
-use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError};
-use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
-use openraft::{AnyError, EmptyNode, EntryPayload, LogIdOptionExt, RaftNetwork, RaftNetworkFactory, Snapshot};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::{EmptyNode, EntryPayload, LogIdOptionExt, RaftNetworkFactory, RaftNetworkV2, ReadPolicy};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use crate::host::SendError;
 use crate::member::{Member, Status};
-use crate::types::{LogId, Machine, Membership, Progress, Proposal, Types, Vote, decode, encode};
+use crate::types::{LogId, Machine, Membership, Progress, Proposal, Snapshot, Types, Vote, decode, encode};
 
 /// A request waits for one more election timeout for each of these.
 const BYTES_PER_TIMEOUT: usize = 256 << 10;
-
-type CallError = RPCError<u32, EmptyNode, RaftError<u32>>;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<u32>),
+    Vote(VoteRequest<Types>),
     /// The encoded state follows as a second part.
     Snapshot {
         vote: Vote,
@@ -51,12 +50,21 @@ pub(crate) enum Request {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Response {
-    Append(AppendEntriesResponse<u32>),
-    Vote(VoteResponse<u32>),
+    Append(AppendOutcome),
+    Vote(VoteResponse<Types>),
     Snapshot(Vote),
     ReadIndex(Option<LogId>),
     Accepted,
     Rejected,
+}
+
+/// What a follower says to the entries of a leader.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum AppendOutcome {
+    Success,
+    /// The follower lacks the entry before them.
+    Conflict,
+    HigherVote(Vote),
 }
 
 impl Member {
@@ -89,11 +97,19 @@ impl Member {
                 // Before the write: a slow disk here is no reason for an election.
                 let is_current = Some(request.vote) >= self.log.lock().head.vote;
                 self.note_leader_if(is_current);
-                raft.append_entries(request).await.ok().map(Response::Append)
+                Some(Response::Append(match raft.append_entries(request).await.ok()? {
+                    Ok(_) => AppendOutcome::Success,
+                    Err(AppendError::Conflict { .. }) => AppendOutcome::Conflict,
+                    Err(AppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote),
+                }))
             }
             Request::Vote(request) => {
                 let last_log_id = self.credited_last(request.last_log_id);
-                let response = raft.vote(VoteRequest { last_log_id, ..request }).await.ok()?;
+                // The core's lease lasts until a request names the present vote, so the lease is this node's own. A
+                // leader has none, because a candidate has won a pre-vote or was asked to take over.
+                let leadership_transfer_from = if self.follows() && !leads { None } else { self.log.lock().head.vote };
+                let response =
+                    raft.vote(VoteRequest { last_log_id, leadership_transfer_from, ..request }).await.ok()?;
                 self.note_leader_if(response.vote_granted);
                 Some(Response::Vote(response))
             }
@@ -106,8 +122,7 @@ impl Member {
                 Some(Response::Snapshot(installed.ok()?.vote))
             }
             Request::PreVote { candidate, last } => {
-                let follows = self.contacts.lock().leader.is_some_and(|at| at.elapsed() <= self.options.lease());
-                if leads || follows || self.credited_last(last) < self.log.lock().last() {
+                if leads || self.follows() || self.credited_last(last) < self.log.lock().last() {
                     return None;
                 }
                 // A leader that this node cannot call would get none of its proposals.
@@ -117,13 +132,16 @@ impl Member {
                 self.contacts.lock().callers.insert(follower, Instant::now());
                 Some(Response::Accepted)
             }
-            Request::TakeOver => raft.trigger().elect().await.ok().map(|()| Response::Accepted),
+            Request::TakeOver => raft.trigger().elect(false).await.ok().map(|()| Response::Accepted),
             Request::Ping => Some(Response::Accepted),
             // The proposer finds the answer in its own state.
             Request::Propose(proposal) if leads => {
-                raft.client_write_ff(proposal).await.ok().map(|_| Response::Accepted)
+                raft.client_write_ff(proposal, None).await.ok().map(|()| Response::Accepted)
             }
-            Request::ReadIndex if leads => Some(Response::ReadIndex(raft.get_read_log_id().await.ok()?.0)),
+            Request::ReadIndex if leads => {
+                let (entry, _) = raft.get_read_log_id(ReadPolicy::ReadIndex).await.ok()?;
+                Some(Response::ReadIndex(Some(*entry.log_id())))
+            }
             Request::Propose(_) | Request::ReadIndex => None,
         }
     }
@@ -147,6 +165,11 @@ impl Member {
         let is_applied_voter = is_voter(machine.members(), node);
         let unapplied = &unapplied.collect::<Vec<_>>();
         VoterLog { applied, is_applied_voter, unapplied }.credited_last(last)
+    }
+
+    /// Whether a leader has called within its lease.
+    fn follows(&self) -> bool {
+        self.contacts.lock().leader.is_some_and(|at| at.elapsed() <= self.options.lease())
     }
 
     fn note_leader_if(&self, is_leader: bool) {
@@ -173,15 +196,8 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Link {
-    /// Pauses after a failure, since the core retries at once. Its own backoff handles events in random order, so a
-    /// simulation could not be repeated.
     async fn call(&self, request: Request, state: Option<Bytes>) -> Response {
-        let retry_at = Instant::now() + self.member.options.interval() / 2;
-        let response = self.member.call(self.to, request, state).await.unwrap_or(Response::Rejected);
-        if matches!(response, Response::Rejected) {
-            sleep_until(retry_at).await;
-        }
-        response
+        self.member.call(self.to, request, state).await.unwrap_or(Response::Rejected)
     }
 
     async fn send_snapshot(&self, vote: Vote, machine: Machine) -> Option<Vote> {
@@ -196,20 +212,34 @@ impl Link {
     }
 }
 
-impl RaftNetwork<Types> for Link {
+impl RaftNetworkV2<Types> for Link {
+    type SnapshotData = Machine;
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<u32>, CallError> {
-        let Response::Append(response) = self.call(Request::Append(request), None).await else {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let previous = request.prev_log_id;
+        let last = request.last_log_id();
+        let Response::Append(outcome) = self.call(Request::Append(request), None).await else {
             return Err(no_response().into());
         };
         self.member.contacts.lock().followers.insert(self.to, Instant::now());
-        Ok(response)
+        Ok(match outcome {
+            AppendOutcome::Success => Ok(last),
+            AppendOutcome::Conflict => {
+                Err(AppendError::Conflict { log_id: previous.ok_or_else(no_response)?, hint: None })
+            }
+            AppendOutcome::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
     }
 
-    async fn vote(&mut self, request: VoteRequest<u32>, _: RPCOption) -> Result<VoteResponse<u32>, CallError> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         match self.call(Request::Vote(request), None).await {
             Response::Vote(response) => Ok(response),
             _ => Err(no_response().into()),
@@ -219,15 +249,19 @@ impl RaftNetwork<Types> for Link {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<Types>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<u32>, StreamingError<Types, Fatal<u32>>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            vote = self.send_snapshot(vote, *snapshot.snapshot) => Ok(SnapshotResponse::new(vote.ok_or_else(no_response)?)),
+            vote = self.send_snapshot(vote, snapshot.snapshot) => Ok(SnapshotResponse::new(vote.ok_or_else(no_response)?)),
         }
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(iter::repeat(self.member.options.interval() / 2)))
     }
 }
 
@@ -235,6 +269,6 @@ fn is_voter(members: &Membership, node: Option<u32>) -> bool {
     members.voter_ids().any(|voter| Some(voter) == node)
 }
 
-fn no_response() -> NetworkError {
-    NetworkError::from(AnyError::error("the node did not respond"))
+fn no_response() -> Unreachable<Types> {
+    Unreachable::from_string("the node did not respond")
 }

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::{CollectTree, NodeId};
 use levada_threads::run_to_completion;
-use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, StoredMembership};
-use tokio::time::{Instant, sleep_until, timeout};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{EmptyNode, EntryPayload, LogIdOptionExt, Precondition};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::driver;
 use crate::error::{QuorumError, WriteError};
@@ -20,12 +20,13 @@ use crate::host::{Host, State, Stored};
 use crate::member::{LogChange, Member, QuorumOptions, Status};
 use crate::network::{Request, Response};
 use crate::proposals::Proposer;
-use crate::types::{LogHead, LogId, Machine, Membership, Progress, Vote, decode, encode, is_only_voter};
+use crate::types::{
+    LogHead, LogId, Machine, Membership, Progress, StoredMembership, Vote, decode, encode, is_only_voter,
+    next_voter_sets,
+};
 
 /// A member counts as caught up while it lacks at most this number of entries.
 const LAG_ENTRIES_MAX: u64 = 100;
-/// How often a probe checks what a member has stored.
-const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 
 type Call<T, E = QuorumError> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
@@ -57,20 +58,13 @@ impl Quorum {
 
     /// Whether the log says that no other node votes.
     pub fn is_only_voter(&self, node: NodeId) -> bool {
-        is_only_voter(&self.newest_members(), node.0)
+        is_only_voter(&self.member.newest_members(), node.0)
     }
 
     /// The sets of voters in each of which a leader needs a majority: one, or during a change the old and the new one.
     pub fn voter_sets(&self) -> Vec<Vec<NodeId>> {
-        let members = self.newest_members();
+        let members = self.member.newest_members();
         members.get_joint_config().iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect()
-    }
-
-    /// Raft uses the last members in the log, committed or not.
-    fn newest_members(&self) -> Membership {
-        let machine = self.member.machine();
-        let log = self.member.log.lock();
-        log.members_after(machine.progress.last).unwrap_or(machine.members()).clone()
     }
 
     /// Before the start, makes `node` the only voter and the leader of a new term. It applies the whole log and then
@@ -90,10 +84,11 @@ impl Quorum {
         let mut log = self.member.log.lock();
         log.entries.range(machine.progress.last.next_index()..).try_for_each(|(_, entry)| machine.apply(entry))?;
         machine.state = change(machine.state)?;
-        let vote = Vote::new_committed(log.head.vote.unwrap_or_default().leader_id.term + 1, node.0);
+        let vote = Vote::new_committed(log.head.vote.map_or(0, |vote| vote.leader_id.term) + 1, node.0);
         let last = Some(LogId::new(vote.leader_id, machine.progress.last.next_index()));
-        let nodes: BTreeSet<_> = machine.members().nodes().map(|(node, _)| *node).collect_tree();
-        machine.progress.members = StoredMembership::new(last, Membership::new(vec![[node.0].into()], nodes));
+        let members =
+            Membership::new_with_defaults(vec![[node.0].into()], machine.members().nodes().map(|(node, _)| *node));
+        machine.progress.members = StoredMembership::new(last, members);
         machine.progress.last = last;
         log.head = LogHead { vote: Some(vote), purged: last };
         log.entries.clear();
@@ -108,8 +103,8 @@ impl Quorum {
     pub fn begin(&self, state: Arc<dyn State>, nodes: &[NodeId], voters: usize) {
         let last = Some(LogId::new(Vote::new(1, nodes[0].0).leader_id, 0));
         let voters: BTreeSet<_> = nodes[..voters].iter().map(|node| node.0).collect_tree();
-        let nodes: BTreeSet<_> = nodes.iter().map(|node| node.0).collect_tree();
-        let members = StoredMembership::new(last, Membership::new(vec![voters], nodes));
+        let members = Membership::new_with_defaults(vec![voters], nodes.iter().map(|node| node.0));
+        let members = StoredMembership::new(last, members);
         self.begin_with(Machine { progress: Progress { last, members, ..Progress::default() }, state });
     }
 
@@ -218,7 +213,7 @@ impl Quorum {
     /// On the leader, returns the members that respond and have almost all of the log, including the leader.
     pub fn caught_up(&self) -> BTreeSet<NodeId> {
         let Some(raft) = self.member.raft() else { return BTreeSet::new() };
-        let metrics = raft.metrics().borrow().clone();
+        let metrics = raft.metrics().borrow_watched().clone();
         let needed = metrics.last_log_index.map(|last| last.saturating_sub(LAG_ENTRIES_MAX));
         let contacts = self.member.contacts.lock();
         let limit = self.member.options.election_timeout;
@@ -238,17 +233,10 @@ impl Quorum {
         Box::pin(async move {
             let deadline = Instant::now() + member.options.election_timeout;
             let Ok(Response::Accepted) = member.call(node, Request::Ping, None).await else { return false };
-            while let Some(raft) = member.raft()
-                && Instant::now() < deadline
-            {
-                let stored = raft.metrics().borrow().replication.as_ref().and_then(|stored| *stored.get(&node)?);
-                if stored >= needed {
-                    return true;
-                }
-                // The core's reports wake their readers in random order, so a simulation could not be repeated.
-                sleep_until(Instant::now() + PROBE_INTERVAL).await;
-            }
-            false
+            let Some(mut reports) = member.raft().map(|raft| raft.metrics()) else { return false };
+            let caught_up = reports
+                .wait_until(|report| report.replication.as_ref().and_then(|stored| *stored.get(&node)?) >= needed);
+            matches!(timeout_at(deadline, caught_up).await, Ok(Ok(_)))
         })
     }
 
@@ -277,25 +265,29 @@ impl Quorum {
 
     /// Sets the nodes that get the log, which must include the voters. Call it on the leader.
     pub fn set_nodes(&self, nodes: &BTreeSet<NodeId>) -> Call<()> {
-        let nodes: BTreeMap<_, _> = nodes.iter().map(|node| (node.0, EmptyNode {})).collect_tree();
-        self.change_members(ChangeMembers::ReplaceAllNodes(nodes))
+        let member = self.member.clone();
+        let nodes = nodes.iter().map(|node| (node.0, EmptyNode {})).collect_tree();
+        Box::pin(async move {
+            let present = member.machine().progress.members;
+            append_members(&member, &present, present.membership().get_joint_config().clone(), nodes).await
+        })
     }
 
     /// Sets which members vote. Call it on the leader, which steps down if it is not among them.
     pub fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Call<()> {
-        self.change_members(ChangeMembers::ReplaceAllVoters(voters.iter().map(|node| node.0).collect()))
-    }
-
-    fn change_members(&self, change: ChangeMembers<u32, EmptyNode>) -> Call<()> {
-        // A new leader first commits an entry of its own term. Otherwise two leaders could continue one change
-        // differently.
-        let leads = self.member.status.read(Status::leads);
-        let raft = match self.member.raft() {
-            Some(raft) if leads => Ok(raft),
-            _ => Err(QuorumError::NoQuorum { possible: false }),
-        };
+        let member = self.member.clone();
+        let voters = voters.iter().map(|node| node.0).collect_tree();
         Box::pin(async move {
-            raft?.change_membership(change, true).await.map(drop).map_err(|_| QuorumError::NoQuorum { possible: true })
+            loop {
+                let present = member.machine().progress.members;
+                let voter_sets = next_voter_sets(present.membership(), &voters);
+                let is_last_step = voter_sets.len() == 1;
+                let nodes = present.membership().nodes().map(|(node, _)| (*node, EmptyNode {})).collect_tree();
+                append_members(&member, &present, voter_sets, nodes).await?;
+                if is_last_step {
+                    return Ok(());
+                }
+            }
         })
     }
 
@@ -308,4 +300,25 @@ impl Drop for Quorum {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+/// Replaces the members with one entry, unless the log has newer ones than `present`. Returns when it is applied.
+///
+/// The core refuses until it has committed an entry of its own term. Otherwise two leaders could continue one change
+/// differently.
+async fn append_members(
+    member: &Member,
+    present: &StoredMembership,
+    voter_sets: Vec<BTreeSet<u32>>,
+    nodes: BTreeMap<u32, EmptyNode>,
+) -> Result<(), QuorumError> {
+    if !member.status.read(Status::leads) {
+        return Err(QuorumError::NoQuorum { possible: false });
+    }
+    let (Some(raft), Ok(members)) = (member.raft(), Membership::new(voter_sets, nodes)) else {
+        return Err(QuorumError::NoQuorum { possible: false });
+    };
+    let is_unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *present.log_id() };
+    let appended = raft.append_membership(members, EntryPayload::Blank, [is_unchanged]).await;
+    appended.map(drop).map_err(|_| QuorumError::NoQuorum { possible: true })
 }

@@ -5,19 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use openraft::{EmptyNode, EntryPayload, Snapshot, SnapshotMeta, StoredMembership};
+use openraft::type_config::alias;
+use openraft::{EmptyNode, EntryPayload};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::host::State;
+use crate::runtime::OrderedRuntime;
 
-openraft::declare_raft_types!(pub(crate) Types: D = Proposal, R = (), NodeId = u32, Node = EmptyNode, SnapshotData = Machine);
+openraft::declare_raft_types!(
+    pub(crate) Types: D = Proposal, R = (), NodeId = u32, Node = EmptyNode, AsyncRuntime = OrderedRuntime
+);
 
-pub(crate) type Raft = openraft::Raft<Types>;
-pub(crate) type Entry = openraft::Entry<Types>;
-pub(crate) type LogId = openraft::LogId<u32>;
-pub(crate) type Vote = openraft::Vote<u32>;
+pub(crate) type Entry = alias::EntryOf<Types>;
+pub(crate) type LogId = alias::LogIdOf<Types>;
+pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type Membership = openraft::Membership<u32, EmptyNode>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
+pub(crate) type Snapshot = alias::SnapshotOf<Types, Machine>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 
 /// Orders the proposals of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -43,6 +49,12 @@ impl fmt::Debug for Proposal {
     }
 }
 
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
 /// The last proposal of a node.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Session {
@@ -65,7 +77,7 @@ pub(crate) struct LogHead {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Progress {
     pub(crate) last: Option<LogId>,
-    pub(crate) members: StoredMembership<u32, EmptyNode>,
+    pub(crate) members: StoredMembership,
     /// Counts the conditional proposals that were applied.
     pub(crate) revision: u64,
     pub(crate) sessions: BTreeMap<u32, Session>,
@@ -113,13 +125,9 @@ impl Machine {
         self.progress.members.membership()
     }
 
-    pub(crate) fn into_snapshot(self) -> Snapshot<Types> {
-        let meta = SnapshotMeta {
-            last_log_id: self.progress.last,
-            last_membership: self.progress.members.clone(),
-            snapshot_id: self.progress.last.unwrap_or_default().to_string(),
-        };
-        Snapshot { meta, snapshot: Box::new(self) }
+    pub(crate) fn into_snapshot(self) -> Snapshot {
+        let meta = SnapshotMeta { last_log_id: self.progress.last, last_membership: self.progress.members.clone() };
+        Snapshot { meta, snapshot: self }
     }
 }
 
@@ -130,6 +138,19 @@ pub(crate) fn is_majority(members: &Membership, nodes: &BTreeSet<u32>) -> bool {
 
 pub(crate) fn is_only_voter(members: &Membership, node: u32) -> bool {
     matches!(&members.get_joint_config()[..], [voters] if voters.iter().eq([&node]))
+}
+
+/// The next sets of voters on the way to `voters`. They always share a set with the present ones.
+///
+/// `openraft` would omit the joint step where the old and the new majorities overlap, but the rule for votes relies on
+/// the shared set (`broker/docs/internals/design/metadata.md#voting`).
+pub(crate) fn next_voter_sets(members: &Membership, voters: &BTreeSet<u32>) -> Vec<BTreeSet<u32>> {
+    let sets = members.get_joint_config();
+    if sets.contains(voters) {
+        vec![voters.clone()]
+    } else {
+        sets.last().into_iter().chain([voters]).cloned().collect()
+    }
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {

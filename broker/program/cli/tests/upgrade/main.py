@@ -15,6 +15,7 @@ from pathlib import Path
 from loads import HttpProducer, InletSender, KafkaGroup, KafkaProducer, Load, Query, QueueWorker, assert_has_each_once
 from nodes import Cluster, Node, Problem
 from processes import TIMEOUT_S, Sandbox, wait_for
+from quorum import MixedQuorum
 
 # The number of nodes, and whether they hold the upgrade.
 RUNS = [(3, False), (3, True), (1, True)]
@@ -166,4 +167,6 @@ if __name__ == "__main__":
     for size, is_held in RUNS:
         with tempfile.TemporaryDirectory(prefix="levada-upgrade-") as folder, Sandbox(Path(folder)) as sandbox, ExitStack() as cleanup:
             Upgrade(sandbox, old, new, size, is_held).run(cleanup)
-    print(f"{len(RUNS)} passed, 0 failed")
+    with tempfile.TemporaryDirectory(prefix="levada-upgrade-") as folder, Sandbox(Path(folder)) as sandbox:
+        MixedQuorum(sandbox, old, new).run()
+    print(f"{len(RUNS) + 1} passed, 0 failed")

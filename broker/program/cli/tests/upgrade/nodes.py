@@ -32,10 +32,11 @@ class Node:
         self.address = reserve_address()
         self.kafka_address = reserve_address()
         self.flags: list[str] = []
+        self.log_level = "info,levada::access=off"
 
     def launch(self, program: str, *flags: str) -> None:
         listeners = ["--listen", self.address, "--kafka-listen", self.kafka_address]
-        output = ["--output", "ndjson", "--log-level", "info,levada::access=off"]
+        output = ["--output", "ndjson", "--log-level", self.log_level]
         self.process = self.sandbox.start(program, "serve", "--data-dir", self.number, *listeners, *output, *self.flags, *flags)
 
     def start(self, program: str, *flags: str) -> None:
@@ -62,8 +63,10 @@ class Client:
         self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
         self.retried_codes: set[str] = set()
 
-    def request(self, token: str | None, path: str, body: Json | None = None, key: str | None = None) -> bytes:
-        """Tries random nodes until one gives a final response, as a client behind a load balancer does.
+    def request(
+        self, token: str | None, path: str, body: Json | None = None, key: str | None = None, method: str | None = None, node: Node | None = None
+    ) -> bytes:
+        """Tries `node` or random nodes until one gives a final response, as a client behind a load balancer does.
 
         A relative path begins at /v1/. `key` makes a retry safe.
         """
@@ -76,7 +79,8 @@ class Client:
         data = None if body is None else json.dumps(body).encode()
         deadline = time.monotonic() + TIMEOUT_S
         while True:
-            request = urllib.request.Request(f"{self.scheme}://{random.choice(self.nodes).address}{path}", data, headers)
+            address = (node or random.choice(self.nodes)).address
+            request = urllib.request.Request(f"{self.scheme}://{address}{path}", data, headers, method=method)
             try:
                 with self.opener.open(request, timeout=TIMEOUT_S) as response:
                     return bytes(response.read())

@@ -118,12 +118,14 @@ fn the_limit_of_a_rebalance_does_not_slow_a_replica_that_returns() {
         cluster.stop(3).await;
         let refused = engine.plan_rebalance(&me()).await;
         assert_matches!(&refused, Err(AdminError::RebalanceBlocked(reason)) if reason.contains("node 3"));
+        // Without node 3, the limit is lifted for node 4, which would finish the rebalance.
+        cluster.stop(4).await;
         for _ in 0..3 {
             produce(&engine, "t", (0..PARTITIONS).map(|partition| to(partition, &"x".repeat(200))).collect()).await;
         }
         cluster.restart(3).await;
         eventually("it is in sync", async || {
-            !engine.describe_cluster().partitions().any(|partition| partition.is_under_replicated())
+            (0..PARTITIONS).all(|partition| cluster.replicas(1, "t", partition).row.isr.contains(&cluster.id(3)))
         })
         .await;
         assert_eq!(state(&engine).await, Some(RebalanceState::Running));

@@ -61,7 +61,7 @@ fn a_stream_gets_the_row_that_was_valid_at_its_time() {
 fn a_grace_period_lets_a_stream_wait_for_its_table() {
     let with_grace = STREAM_TABLE.replace(" ON ", " GRACE PERIOD 2 SECONDS ON ");
     // A task that finds records at its start waits a second, so the first record comes after that start.
-    let late_table = "GO +1 l:k=1@100 +1000 t:k=A@150";
+    let late_table = "GO +20 l:k=1@100 +1000 t:k=A@150";
     check(STREAM_TABLE, late_table, "k:1,null@100");
     check(&with_grace, late_table, "k:1,A@100");
     // The history of the table must wait for the stream too.
