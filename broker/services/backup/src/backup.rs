@@ -17,7 +17,7 @@ use levada_object_store::{Store, names};
 use levada_threads::{boxed, join_all};
 
 use crate::check::Depth;
-use crate::coverage::tier_user_topics;
+use crate::coverage::{Coverage, tier_user_topics};
 use crate::cut::OpenCut;
 use crate::error::BackupError;
 use crate::fit::Fit;
@@ -52,9 +52,10 @@ pub struct BackupMade {
 pub(crate) async fn back_up_and_check(
     health: &Health,
     who: &Principal,
+    coverage: Coverage,
     wait: Duration,
 ) -> Result<BackupMade, BackupError> {
-    let (made, store) = back_up(health, who, wait).await?;
+    let (made, store) = back_up(health, who, coverage, wait).await?;
     let bad = match health.check_all(&store, Depth::Sizes).await {
         Ok(findings) => findings.bad_objects(),
         Err(error) => {
@@ -70,6 +71,7 @@ pub(crate) async fn back_up_and_check(
 pub(crate) async fn back_up(
     health: &Health,
     who: &Principal,
+    coverage: Coverage,
     wait: Duration,
 ) -> Result<(BackupMade, Store), BackupError> {
     let engine = &health.engine;
@@ -78,9 +80,8 @@ pub(crate) async fn back_up(
     let groups = engine.saved_groups().await?;
     let time = engine.latest_time();
     engine.catch_up().await?;
-    // The default store is on the node's own disk, so only a backup that someone asks for copies all topics to it.
-    if *who != Principal::broker() || engine.store().is_some_and(|store| store.has_url) {
-        tier_user_topics(engine).await?;
+    if coverage == Coverage::AllTopics {
+        tier_user_topics(engine, who).await?;
     }
     let mut positions = Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups, cut: None, removals: None };
     let (cut, unreached) = upload(engine, &mut positions, wait).await;

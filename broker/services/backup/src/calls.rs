@@ -12,6 +12,7 @@ use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 
 use crate::backup::{BACKUP_WAIT_DEFAULT, BackupMade, back_up_and_check, store_of, uses_store};
+use crate::coverage::Coverage;
 use crate::error::BackupError;
 use crate::repair::{Verified, VerifyOptions, verify};
 use crate::service::BackupService;
@@ -90,7 +91,8 @@ impl BackupService {
     #[boxed]
     pub async fn back_up(&self, who: &Principal, wait: Option<Duration>) -> Result<BackupMade, BackupError> {
         self.authorize(who)?;
-        back_up_and_check(&self.health, who, wait.unwrap_or(BACKUP_WAIT_DEFAULT).min(BACKUP_WAIT_MAX)).await
+        let wait = wait.unwrap_or(BACKUP_WAIT_DEFAULT).min(BACKUP_WAIT_MAX);
+        back_up_and_check(&self.health, who, Coverage::AllTopics, wait).await
     }
 
     /// Checks the objects that the cluster and its newest backup need. It ends when `who` loses the permission.

@@ -12,8 +12,24 @@ use crate::error::BackupError;
 /// The most topics that one entry of the metadata log changes.
 const TOPICS_AT_ONCE: usize = 1000;
 
-/// Turns tiered storage on for all topics of users that have not opted out.
-pub(crate) async fn tier_user_topics(engine: &EngineHandle) -> Result<(), BackupError> {
+/// The topics whose records a backup contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    /// All topics that have not opted out.
+    AllTopics,
+    /// The topics that are tiered already.
+    TieredTopics,
+}
+
+impl Coverage {
+    /// The default store is on the node's own disk, so only a backup that someone asks for copies all topics to it.
+    pub(crate) fn of_schedule(engine: &EngineHandle) -> Self {
+        if engine.store().is_some_and(|store| store.has_url) { Self::AllTopics } else { Self::TieredTopics }
+    }
+}
+
+/// Turns tiered storage on for all topics of users that have not opted out. The audit topic names `who`.
+pub(crate) async fn tier_user_topics(engine: &EngineHandle, who: &Principal) -> Result<(), BackupError> {
     loop {
         let image = engine.image();
         let names = image.topics.iter().filter(|(name, topic)| is_undecided(name, topic)).map(|(name, _)| name);
@@ -28,7 +44,7 @@ pub(crate) async fn tier_user_topics(engine: &EngineHandle) -> Result<(), Backup
         let are_undecided =
             |image: &Image| names.iter().all(|name| image.topics.get(name).is_some_and(|its| is_undecided(name, its)));
         let command = set_tier(&names, Some(true.into()));
-        if let Err(error) = engine.propose_if(&Principal::broker(), command, &are_undecided).await {
+        if let Err(error) = engine.propose_if(who, command, &are_undecided).await {
             return Err(BackupError::Unavailable(format!("topic {first} cannot be added to the backup: {error}")));
         }
         engine.catch_up().await?;

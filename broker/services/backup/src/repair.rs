@@ -15,6 +15,7 @@ use levada_threads::boxed;
 
 use crate::backup::{BACKUP_WAIT_DEFAULT, back_up};
 use crate::check::{Depth, Findings};
+use crate::coverage::Coverage;
 use crate::error::BackupError;
 use crate::health::Health;
 use crate::owner::check_owner;
@@ -66,7 +67,7 @@ pub(crate) async fn verify(
         check_owner(&health.engine, store).await?;
         findings.bad.retain(|(bad, _)| tried.insert(bad.path.clone(), bad.clone()).is_none());
         let had_manifest = repairs.repair_all(&findings).await?;
-        back_up(health, who, BACKUP_WAIT_DEFAULT).await?;
+        back_up(health, who, Coverage::AllTopics, BACKUP_WAIT_DEFAULT).await?;
         let suspects = tried.values().map(|bad| bad.key().to_owned()).collect_tree::<BTreeSet<_>>();
         findings = health.check_with(store, if had_manifest { depth } else { Depth::Sizes }, suspects).await?;
     }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::backup::{back_up_and_check, store_of, uses_store};
 use crate::check::Depth;
+use crate::coverage::Coverage;
 use crate::error::BackupError;
 use crate::health::Health;
 use crate::owner::check_owner;
@@ -86,7 +87,8 @@ pub(crate) async fn back_up_regularly(health: Arc<Health>, options: BackupOption
     while wait_for_duty(&engine).await {
         let mut wait = options.backup_interval.saturating_sub(backup_age(&engine).unwrap_or_else(|| started.elapsed()));
         if wait.is_zero() {
-            match back_up_and_check(&health, &Principal::broker(), options.backup_interval / 2).await {
+            let coverage = Coverage::of_schedule(&engine);
+            match back_up_and_check(&health, &Principal::broker(), coverage, options.backup_interval / 2).await {
                 Ok(_) => backoff.reset(),
                 Err(error) => {
                     tracing::warn!(%error, "a backup failed");

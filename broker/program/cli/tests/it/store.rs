@@ -132,6 +132,28 @@ fn one_topic_comes_back_into_the_running_broker_under_its_own_or_another_name() 
     assert!(unknown.contains("backup-not-found") && unknown.contains("orders, users"), "{unknown}");
 }
 
+#[tokio::test]
+async fn a_backup_that_lacks_records_fails() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let url = format!("--store-url=file://{}/bucket", dir.path().display());
+    let server = Server::on(&dir.path().join("data"), &[&url]);
+    let post = async |path: &str, transaction: Option<&str>, body: Value| {
+        let mut request = http_client().post(format!("{}/v1/{path}", server.url)).json(&body);
+        if let Some(transaction) = transaction {
+            request = request.header("Transaction", transaction);
+        }
+        let response = request.send().await.and_then(reqwest::Response::error_for_status).expect(path);
+        response.json::<Value>().await.expect("JSON")
+    };
+    let producer = post("producers", None, json!({"transactional_id": "x"})).await;
+    let begun = post("transactions", None, producer).await;
+    post("topics/orders/records", begun["transaction"].as_str(), json!({"records": [{"value": 1}]})).await;
+    server.pipe(&["produce", "orders"], "2\n").ok();
+    let printed = server.levada(&["store", "backup", "--wait-ms=100"]);
+    assert!(printed.out.contains("orders:0"), "{printed:?}");
+    printed.failed(1);
+}
+
 #[test]
 fn a_bad_object_fails_each_command_that_names_it_until_it_is_repaired_or_skipped() {
     let dir = TempDir::new().expect("a temporary directory");
