@@ -51,8 +51,7 @@ pub enum QueueScope {
     Topic,
     /// The partitions of a share session. Partitions that the queue does not read are ignored.
     Partitions(BTreeSet<TopicPartition>),
-    /// The records of the queue's own topic whose delivery has never failed. This scope and the next two need feature
-    /// level 15.
+    /// The records of the queue's own topic whose delivery has never failed.
     Untried,
     /// One of the untried records, which is seldom the oldest. It shows whether a worker fails only because of the
     /// oldest records.

@@ -87,6 +87,12 @@ impl Queues {
         view.open + self.context.partition_at(view.partition).map_or(0, |partition| partition.lag(view.next, isolation))
     }
 
+    /// The offsets that retention has removed before the queue read them. The queue counts them at its next receive.
+    fn removed_unread(&self, view: &QueuePartitionView) -> u64 {
+        let partition = self.context.partition_at(view.partition);
+        partition.map_or(0, |partition| partition.log_start().0.saturating_sub(view.next.0))
+    }
+
     pub(super) fn sees(&self, who: &Principal, topic: &TopicName) -> bool {
         self.context.allows(who, Operation::Describe, Resource::Topic(topic))
     }
@@ -97,6 +103,7 @@ impl Queues {
         let lag = view.partitions.iter().map(|part| self.lag(&view.config, part)).sum();
         let locked = view.partitions.iter().map(|part| part.locked).sum();
         let delayed = view.partitions.iter().map(|part| part.delayed).sum();
+        let unnoticed_losses: u64 = view.partitions.iter().map(|part| self.removed_unread(part)).sum();
         view.topic.take_if(|topic| !self.sees(who, topic));
         if view.topic.is_none() {
             worker_wait =
@@ -162,7 +169,7 @@ impl Queues {
             delayed_until: view.first_delay_end.map(|end| end.0),
             dead_letters: view.counts.dead_letters,
             discarded: view.counts.discarded,
-            lost: view.counts.lost,
+            lost: view.counts.lost + unnoticed_losses,
             waiting: waiting.or_else(|| limit_text(&view)),
             partitions,
         }

@@ -98,6 +98,19 @@ fn retention_keeps_a_record_that_waits_for_its_retry() {
 }
 
 #[test]
+fn a_queue_counts_what_retention_removes_also_while_no_worker_receives() {
+    with_queue(&[], async |cluster, worker| {
+        alter(&worker.engine, "t", &[("retention.ms", json!(1_000))]).await;
+        send(&worker, "old").await;
+        assert_eq!(log_start_after(cluster, 5, 1, "t").await, 1);
+        assert_eq!(worker.describe().await.lost, 1);
+        send(&worker, "new").await;
+        expect(&worker, "new").await;
+        assert_eq!(worker.describe().await.lost, 1);
+    });
+}
+
+#[test]
 fn dead_letters_expire_under_their_own_retention_but_not_under_that_of_the_node() {
     simulate(1, async {
         let cluster = Cluster::start_with(1, |_, options| options.default_retention_ms = Some(1_000)).await;
