@@ -160,7 +160,15 @@ impl Image {
             }
             Command::ChangeTiers(entries) => Ok(self.change_tiers(entries)),
             Command::NotePageWrites { topic } => {
-                self.note_page_writes(*topic);
+                self.mark_topic(*topic, |topic| topic.has_page_writes = true);
+                Ok(Applied::Done)
+            }
+            Command::NoteMixedKeys { topic } => {
+                self.mark_topic(*topic, |topic| topic.has_mixed_keys = true);
+                Ok(Applied::Done)
+            }
+            Command::NoteDefaultRetention { ms } => {
+                self.default_retentions_ms.insert(*ms);
                 Ok(Applied::Done)
             }
             Command::OwnTable { name, owner } => {
@@ -310,10 +318,11 @@ impl Image {
         Ok(Applied::Done)
     }
 
-    fn note_page_writes(&mut self, id: TopicId) {
+    fn mark_topic(&mut self, id: TopicId, mark: fn(&mut TopicImage)) {
         let Some((name, topic)) = self.topics.by_id(id) else { return };
         let name = name.clone();
-        let topic = TopicImage { has_page_writes: true, ..TopicImage::clone(topic) };
+        let mut topic = TopicImage::clone(topic);
+        mark(&mut topic);
         self.topics.insert(name, Arc::new(topic));
     }
 

@@ -73,6 +73,15 @@ pub enum Command {
     NotePageWrites {
         topic: TopicId,
     },
+    /// Notes that a topic [has keys in several styles](crate::TopicImage::has_mixed_keys), if it exists. Its version
+    /// stays.
+    NoteMixedKeys {
+        topic: TopicId,
+    },
+    /// Adds to the [default retentions](crate::Image::default_retentions_ms).
+    NoteDefaultRetention {
+        ms: i64,
+    },
     /// Reports that the directories of a deleted topic are deleted.
     ForgetDeletion {
         id: TopicId,

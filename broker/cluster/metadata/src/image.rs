@@ -31,6 +31,9 @@ pub struct Image {
     /// The first producer id that belongs to no block yet.
     pub next_producer_id: ProducerId,
     pub nodes: Arc<Nodes>,
+    /// Each `--retention-ms` that a node has had. Topics store that default like a retention that someone chose.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub default_retentions_ms: BTreeSet<i64>,
     /// Topics by name.
     pub topics: Topics,
     /// Deleted topics whose directories may still exist.
@@ -107,6 +110,9 @@ pub struct TopicImage {
     /// Whether the bearer of a ticket has written to it. The times in its values may then come from any clock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_page_writes: bool,
+    /// Whether producers have spelled the keys of a table on it in several styles.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_mixed_keys: bool,
     /// All partitions that ever existed, by number; the active ones come first. Each is shared with earlier images
     /// until it changes.
     pub partitions: Vec<Arc<PartitionImage>>,
@@ -243,7 +249,15 @@ impl Image {
 impl TopicImage {
     /// The first version of a topic, before it gets its partitions.
     pub(crate) fn new(id: TopicId, config: BTreeMap<String, Value>, follows_confluent: bool) -> Self {
-        Self { id, version: 1, config, follows_confluent, has_page_writes: false, partitions: Vec::new() }
+        Self {
+            id,
+            version: 1,
+            config,
+            follows_confluent,
+            has_page_writes: false,
+            has_mixed_keys: false,
+            partitions: Vec::new(),
+        }
     }
 
     /// The settings on which replication depends.

@@ -79,6 +79,7 @@ impl Command {
             Self::All(commands) => commands.iter().any(Self::needs_upgrade),
             Self::Audited { command, .. } | Self::Spread(command) => command.needs_upgrade(),
             Self::ChangeAccess(changes) => changes.contains(&AccessChange::RequireLogin),
+            Self::NoteDefaultRetention { .. } | Self::NoteMixedKeys { .. } => true,
             Self::ResetPositions { with, .. } => with.as_deref().is_some_and(Self::needs_upgrade),
             _ => false,
         }

@@ -11,7 +11,7 @@ use levada_model::json::read_tree;
 use levada_model::{CollectTree, ProcessorName, RecordPart, SharedMap, TopicConfig, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{Applied, Image, OperatorKind, ProcessorSpec, ProcessorStep};
+use crate::{Applied, Image, OperatorKind, ProcessorSpec, ProcessorStep, TopicImage};
 
 /// The parts of a document that SQL adds, besides steps and aggregates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -186,8 +186,15 @@ impl Image {
             || readers.any(|reader| reader.spec.reads_as_table(topic))
     }
 
+    /// Whether a topic deletes records by a retention that nobody has chosen for it. `default_ms` is the retention that
+    /// this node gives to new topics.
+    pub fn has_default_retention(&self, topic: &TopicImage, default_ms: Option<i64>) -> bool {
+        let defaults_ms: Vec<_> = self.default_retentions_ms.iter().copied().chain(default_ms).collect();
+        TopicConfig::has_default_retention(&topic.config, &defaults_ms)
+    }
+
     /// The topics whose retention is suspended, because it would delete the rows of a table and nobody has chosen it.
-    /// `default_ms` is the retention that the node gives to new topics. Old windows are meant to expire.
+    /// Old windows are meant to expire.
     pub fn topics_kept_for_tables(&self, default_ms: Option<i64>) -> BTreeSet<TopicId> {
         let declarations = self.declarations.values().filter_map(|text| read_tree(text.as_str()).ok());
         let declared = declarations
@@ -199,15 +206,13 @@ impl Image {
             spec.sources.iter().map(|source| source.topic.clone()).filter(move |topic| spec.reads_as_table(topic))
         });
         let topics = declared.chain(read).filter_map(|name| self.topics.get(&name));
-        topics
-            .filter(|topic| TopicConfig::has_default_retention(&topic.config, default_ms))
-            .map(|topic| topic.id)
-            .collect_tree()
+        topics.filter(|topic| self.has_default_retention(topic, default_ms)).map(|topic| topic.id).collect_tree()
     }
 
-    /// Whether SQL declares a table on a topic whose key format has strings without quotes.
+    /// Whether a writer of a topic has declared a table on it whose key format has strings without quotes.
     pub fn has_unquoted_keys(&self, topic: &TopicName) -> bool {
         self.tables_on(topic)
+            .filter(|table| table["is_by_reader"] != true)
             .any(|table| matches!(table["row"]["format"]["key"].as_str(), None | Some("text" | "kafka" | "delimited")))
     }
 

@@ -57,6 +57,13 @@ pub enum RecordFault {
     /// The topic's validator rejects it.
     #[error("validator {module} rejects the record: {reason}")]
     Rejected { module: ModuleRef, reason: String },
+    /// A table on the topic has a row with the same key values, but other bytes.
+    #[error(
+        "a row of the table, or an earlier record of this request, has this key in another spelling, so the record \
+         would not replace it: use that spelling, change the row with UPDATE, or DELETE the row first (SQL writes the \
+         key as {sql_spelling})"
+    )]
+    KeySpelling { sql_spelling: String },
     /// The record cannot be encoded, or its frame does not decode.
     #[error(transparent)]
     Schema(Box<SchemaFault>),
@@ -164,6 +171,9 @@ pub enum ProduceError {
     /// The host has no room now for the module that is the topic's partitioner; try again.
     #[error("partitioner {module} has no room now: {busy}")]
     PartitionerBusy { module: ModuleRef, busy: ModuleBusy },
+    /// The keys could not be compared with those of a table that has keys in several spellings; try again.
+    #[error("the table has keys in several spellings, and its rows cannot be checked now: {0}")]
+    KeysUnchecked(String),
     /// The topic's partitioner failed, and the built-in one must not replace it: a part of the request was stored
     /// earlier, and it is not known which records. Try again.
     #[error("partitioner {module} failed for a request whose key was stored before: {fault}")]

@@ -112,7 +112,7 @@ pub use write::dead_letters::{InletDoor, Passage, Redrive, RequestLetter};
 pub use write::execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord, TransactionAccept};
 pub use write::produce::{
     Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
-    ProduceRecord, ProduceRequest, Produced, StoredBatch,
+    ProduceRecord, ProduceRequest, Produced, StoredBatch, TableKeys, WrittenKey,
 };
 
 // For a service above the engine: the two ends of its seam, and the types and functions that go with them.

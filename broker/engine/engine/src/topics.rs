@@ -60,7 +60,6 @@ pub struct TopicChanges {
     reserve: Reserve,
     /// What the queues keep from retention, as of the last maintenance.
     queue_holds: parking_lot::Mutex<QueueHolds>,
-    table_holds: parking_lot::Mutex<kept::TableHolds>,
     /// Called when a disk that was full or hung accepts writes again.
     after_disk_returns: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -75,7 +74,6 @@ impl TopicChanges {
             first_uses: parking_lot::Mutex::default(),
             reserve,
             queue_holds: parking_lot::Mutex::default(),
-            table_holds: parking_lot::Mutex::default(),
             after_disk_returns: OnceLock::new(),
         }
     }

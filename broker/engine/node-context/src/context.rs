@@ -32,6 +32,7 @@ use crate::disks::Disks;
 use crate::expected_commits::ExpectedCommits;
 use crate::producer_ids::ProducerIds;
 use crate::storage_quotas::StorageQuotas;
+use crate::table_holds::TableHolds;
 
 /// The object store of an engine. It is not touched until a topic or a service needs it.
 #[derive(Clone, Debug)]
@@ -61,6 +62,7 @@ pub struct ContextParts {
     pub storage_quotas: StorageQuotas,
     /// The `retention.ms` of a new topic that names none, and of a topic that resets it; none for the built-in default.
     pub default_retention_ms: Option<i64>,
+    pub table_holds: Arc<TableHolds>,
     /// The free space of all nodes.
     pub disks: Disks,
     /// The source of producer ids.

@@ -13,6 +13,7 @@ mod partitions;
 mod producer_ids;
 mod storage_quotas;
 mod store_use;
+mod table_holds;
 
 pub use broadcast::{ANSWER_WAIT_MAX, CatchUp};
 pub use context::{Context, ContextParts, EngineStore};
@@ -21,3 +22,4 @@ pub use disks::{DiskReport, Disks, Watermarks};
 pub use expected_commits::{ExpectedCommit, ExpectedCommits};
 pub use producer_ids::{FIRST_EPOCH, ProducerIds};
 pub use storage_quotas::StorageQuotas;
+pub use table_holds::TableHolds;

@@ -209,6 +209,7 @@ impl TopicState {
             config: BTreeMap::new(),
             follows_confluent: true,
             has_page_writes: false,
+            has_mixed_keys: false,
             partitions: Vec::new(),
         };
         let config = image.settings().expect("the defaults are settings that may be");

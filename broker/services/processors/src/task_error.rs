@@ -107,6 +107,7 @@ impl From<ProduceError> for Halt {
             | ProduceError::StorageQuota { .. }
             | ProduceError::DiskLow { .. }
             | ProduceError::PartitionerBusy { .. }
+            | ProduceError::KeysUnchecked(_)
             | ProduceError::Validator { .. }) => Self::Backoff(error.to_string()),
             error => Self::Restart(error.to_string()),
         }

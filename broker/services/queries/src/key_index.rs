@@ -60,8 +60,6 @@ const COLUMNS_BYTES: usize = 8 << 10;
 /// The idle time after which an index yields its memory to the copies of rows. Before that, rebuilding it would cost
 /// more than the copies save.
 const IDLE_TIME: Duration = Duration::from_secs(300);
-/// The largest number of offsets that a ready index may lack.
-const READY_LAG_MAX: u64 = 10_000;
 
 /// All indexes, within the memory of SQL.
 pub(crate) struct KeyIndexes {
@@ -147,31 +145,6 @@ impl KeyIndexes {
             .map_err(|_| QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())))?
     }
 
-    /// Searches as [`find`](Self::find) does, for a request that can do without a result. For a large topic, it neither
-    /// builds an index, nor waits for one, nor keeps one in use.
-    pub(crate) async fn find_if_ready(
-        self: &Arc<Self>,
-        who: &Principal,
-        topic: &Arc<Topic>,
-        form: &IndexForm,
-        wanted: WantedRows<'_>,
-    ) -> Option<Snapshot> {
-        let state = topic.state_full();
-        refresh_marks(state.partitions()).await.ok()?;
-        let lengths = state.partitions().map(|log| log.last_stable_offset().0.saturating_sub(log.log_start().0));
-        let offsets: u64 = lengths.sum();
-        if offsets <= READY_LAG_MAX {
-            return self.try_find(who, topic, form, wanted, None).await.ok();
-        }
-        let index = self.recently_used(topic, form)?.try_lock_owned().ok()?;
-        let readers = index.partitions.iter().map(|indexed| &indexed.reader);
-        let indexed: u64 = readers.map(|reader| reader.next.0.saturating_sub(reader.partition.log_start().0)).sum();
-        if offsets > indexed + READY_LAG_MAX {
-            return None;
-        }
-        self.find_in(index, who, topic, form, wanted, None).await.ok()
-    }
-
     /// Adds the copies of the first of some locations in one partition to a section, up to a size. Returns the count.
     pub(crate) fn read_copies<'a>(
         &self,
@@ -238,14 +211,6 @@ impl KeyIndexes {
     fn form_with_spellings(&self, topic: &Arc<Topic>, form: &IndexForm) -> Option<IndexForm> {
         let indexes = self.indexes.lock();
         indexes.iter().filter(|known| Arc::ptr_eq(&known.topic, topic)).find_map(|known| form.served_by(&known.form))
-    }
-
-    /// The call does not count as a use.
-    fn recently_used(&self, topic: &Arc<Topic>, form: &IndexForm) -> Option<SharedIndex> {
-        let indexes = self.indexes.lock();
-        let known = indexes.iter().find(|known| Arc::ptr_eq(&known.topic, topic) && known.form.is_for(form))?;
-        let is_usable = known.form.has_schemas_of(form) && known.used_at.elapsed() < IDLE_TIME;
-        if is_usable { known.index.clone().downcast().ok() } else { None }
     }
 
     /// Returns a topic's index. A schema change gives it a new one, and only the index of stored keys stays beside it.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use levada_engine::{FetchError, StartPosition, Topic, refresh_marks};
+use levada_extension::CallRecord;
 use levada_model::{Operation, Principal, Resource, TopicName};
 use levada_processors::{ProcessorService, ReadSize};
 use levada_sql::limits::SQL_SAMPLE_RECORDS;
@@ -15,6 +16,13 @@ use crate::service::QueryService;
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
 /// The records that are enough to see the format of keys. A look-up must stay quick.
 const KEY_SAMPLE_RECORDS: usize = 8;
+
+/// The records of each partition that a sample has.
+#[derive(Clone, Copy)]
+pub(crate) enum SampledEnd {
+    First,
+    Last,
+}
 
 /// Samples a topic, or returns `None` if it is missing or cannot be read.
 pub(crate) async fn sample_if_readable(service: &QueryService, who: &Principal, topic: &str) -> Option<Sample> {
@@ -73,32 +81,48 @@ async fn last_records(
     topic: &Arc<Topic>,
     records: usize,
 ) -> Result<Sample, FetchError> {
+    let add = |sample: &mut Sample, record: CallRecord<'_>| sample.add(record.key, record.value);
+    visit_records(processors, who, topic, SampledEnd::Last, records, Sample::default(), add).await
+}
+
+/// Lets `add` put about this number of a topic's records into `sample`, decoded. Checks no permission.
+pub(crate) async fn visit_records<T: Send + 'static>(
+    processors: &ProcessorService,
+    who: &Principal,
+    topic: &Arc<Topic>,
+    end: SampledEnd,
+    records: usize,
+    mut sample: T,
+    add: fn(&mut T, CallRecord<'_>),
+) -> Result<T, FetchError> {
     let state = topic.state_full();
     refresh_marks(state.partitions()).await?;
     let with_records = state
         .partitions()
         .filter(|partition| partition.is_available() && partition.last_stable_offset() > partition.log_start());
     let partitions: Vec<_> = with_records.take(records).collect();
-    let mut sample = Sample::default();
     let count = partitions.len().max(1);
     let size = ReadSize { records: records.div_ceil(count), bytes: SAMPLE_BYTES_MAX / count };
     for partition in partitions {
-        let from =
-            processors.engine().resolve_position(who, topic, partition, StartPosition::Tail(size.records as u64));
+        let start = match end {
+            SampledEnd::First => StartPosition::Earliest,
+            SampledEnd::Last => StartPosition::Tail(size.records as u64),
+        };
+        let from = processors.engine().resolve_position(who, topic, partition, start);
         let offsets = from.await?..partition.last_stable_offset();
         let mut batch = processors.read_stored(who, topic, partition, offsets, size).await?.batch;
         let schemas = processors.engine().schemas();
         let decoder = schemas.decoder_for(topic.name(), state.config.schema_decode, &batch.sections).await?;
-        let add = move || {
+        let add_all = move || {
             if let Some(mut decoder) = decoder {
                 for section in &mut batch.sections {
                     *section = decoder.decode_section(section, size.bytes).section;
                 }
             }
-            batch.records().flatten().for_each(|record| sample.add(record.key, record.value));
+            batch.records().flatten().for_each(|record| add(&mut sample, record));
             sample
         };
-        sample = processors.slices(who).run(add).await;
+        sample = processors.slices(who).run(add_all).await;
     }
     Ok(sample)
 }

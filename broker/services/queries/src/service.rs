@@ -20,6 +20,7 @@ use crate::key_index::{KeyHash, KeyIndexes};
 use crate::live_run::LiveRuns;
 use crate::mirrors::{MirrorProgress, Mirrors};
 use crate::runs::Runs;
+use crate::spelled_tables::SpelledTables;
 use crate::warning_watches::WarningWatches;
 use crate::watcher::Watchers;
 
@@ -28,6 +29,7 @@ pub struct QueryService {
     pub(crate) engine: EngineHandle,
     pub(crate) processors: Arc<ProcessorService>,
     pub(crate) indexes: Arc<KeyIndexes>,
+    pub(crate) spelled_tables: SpelledTables,
     pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) feeds: Feeds,
     pub(crate) warning_watches: Arc<WarningWatches>,
@@ -84,6 +86,7 @@ impl QueryService {
             engine: processors.engine().clone(),
             watchers: Watchers::new(processors.clone(), indexes.clone()),
             indexes,
+            spelled_tables: SpelledTables::default(),
             feeds: Feeds::new(processors.engine().clone()),
             warning_watches: WarningWatches::new(processors.clone(), mirrors.clone()),
             mirrors,
@@ -100,6 +103,7 @@ impl QueryService {
             viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "subscribers of queries of this node"),
         });
         service.processors.set_view_queries(Arc::<Self>::downgrade(&service));
+        service.engine.set_table_keys(Arc::<Self>::downgrade(&service));
         service
     }
 

@@ -118,7 +118,6 @@ impl<'a> Attempt<'a> {
     async fn run(&self, plan: Plan, options: &SqlWriteOptions) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
         let mut warnings: Vec<_> = self.warnings(&plan).await.into_iter().map(Warning::advice).collect();
         warnings.extend(self.result_warnings(&plan).await);
-        warnings.extend(self.spelling_warning(&plan).await);
         warnings.extend(self.view_warning(&plan).map(Warning::advice));
         warnings.extend(self.unreadable_warnings(&plan).into_iter().map(Warning::advice));
         let answer = match plan {

@@ -134,6 +134,7 @@ fn refusal_of(error: &TransactionError) -> Option<String> {
         ProduceError::Records(faults) => Some(match &faults.first()?.1 {
             RecordFault::Rejected { module, .. } => format!("validator {module} rejects it"),
             RecordFault::Schema(_) => "it does not fit the schema".to_owned(),
+            RecordFault::KeySpelling { .. } => "the table has its key in another spelling".to_owned(),
             fault => fault.to_string(),
         }),
         ProduceError::Validator {

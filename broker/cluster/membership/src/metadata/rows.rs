@@ -1,6 +1,7 @@
 //! The rows that the metadata store keeps, each with encode and decode. Values are JSON with a format number, so that a
 //! person can read them and a later version can distinguish them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_metadata::{
@@ -22,8 +23,12 @@ use super::identity::Identity;
 
 /// The format of most rows.
 const FORMAT: u32 = 1;
-const CLUSTER_FORMAT: u32 = 12;
-const TOPIC_FORMAT: u32 = 4;
+const CLUSTER_FORMAT: u32 = 13;
+/// The format of the cluster's row without default retentions, which the previous release reads.
+const PREVIOUS_CLUSTER_FORMAT: u32 = 12;
+const TOPIC_FORMAT: u32 = 5;
+/// The format of a topic without mixed keys, which the previous release reads.
+const PREVIOUS_TOPIC_FORMAT: u32 = 4;
 const PARTITION_FORMAT: u32 = 3;
 const MODULE_FORMAT: u32 = 4;
 /// The format of the identity while the directory has a journal.
@@ -54,6 +59,8 @@ pub(crate) struct ClusterRow {
     /// The nodes of the cluster. Format 1 has none.
     #[serde(default)]
     pub(crate) nodes: Arc<Nodes>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) default_retentions_ms: BTreeSet<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,6 +74,8 @@ struct TopicRow {
     follows_confluent: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_page_writes: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_mixed_keys: bool,
     /// The partitions, which only format 1 stores in this row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     partitions: Vec<PartitionImage>,
@@ -103,7 +112,9 @@ impl ClusterRow {
     pub(crate) fn encode(image: &Image) -> Vec<u8> {
         let cluster_id = image.cluster_id;
         let next_producer_id = image.next_producer_id;
-        encode(CLUSTER_FORMAT, Self { cluster_id, next_producer_id, nodes: image.nodes.clone() })
+        let default_retentions_ms = image.default_retentions_ms.clone();
+        let format = if default_retentions_ms.is_empty() { PREVIOUS_CLUSTER_FORMAT } else { CLUSTER_FORMAT };
+        encode(format, Self { cluster_id, next_producer_id, nodes: image.nodes.clone(), default_retentions_ms })
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
@@ -123,16 +134,24 @@ pub(crate) fn decode_identity(value: &[u8]) -> Result<(Identity, bool), String> 
 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.
 pub(crate) fn encode_topic(topic: &TopicImage) -> Vec<u8> {
-    let &TopicImage { id, version, follows_confluent, has_page_writes, .. } = topic;
+    let &TopicImage { id, version, follows_confluent, has_page_writes, has_mixed_keys, .. } = topic;
     let config = topic.config.clone();
-    encode(TOPIC_FORMAT, TopicRow { id, version, config, follows_confluent, has_page_writes, partitions: Vec::new() })
+    let format = if has_mixed_keys { TOPIC_FORMAT } else { PREVIOUS_TOPIC_FORMAT };
+    encode(
+        format,
+        TopicRow { id, version, config, follows_confluent, has_page_writes, has_mixed_keys, partitions: Vec::new() },
+    )
 }
 
 /// Reads a topic's row. The topic has partitions if the row is one of format 1.
 pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, TopicImage), String> {
-    let TopicRow { id, version, config, follows_confluent, has_page_writes, partitions } = decode(TOPIC_FORMAT, value)?;
+    let TopicRow { id, version, config, follows_confluent, has_page_writes, has_mixed_keys, partitions } =
+        decode(TOPIC_FORMAT, value)?;
     let partitions = partitions.into_iter().map(Arc::new).collect();
-    Ok((name(key, TopicName::new)?, TopicImage { id, version, config, follows_confluent, has_page_writes, partitions }))
+    Ok((
+        name(key, TopicName::new)?,
+        TopicImage { id, version, config, follows_confluent, has_page_writes, has_mixed_keys, partitions },
+    ))
 }
 
 /// The key of a partition: its topic's id and its number (32 bits, big-endian), so that the partitions of a topic are

@@ -41,6 +41,7 @@ pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
         cluster_id: cluster.cluster_id,
         next_producer_id: cluster.next_producer_id,
         nodes: cluster.nodes,
+        default_retentions_ms: cluster.default_retentions_ms,
         topics,
         deletions: deletions.collect::<Result<_, _>>()?,
         modules: load_modules(read)?,
@@ -202,7 +203,8 @@ fn persist_topics(write: &WriteTransaction, old: &Image, new: &Image) -> Result<
         let Some(topic) = topic else { continue };
         let was = was.filter(|was| was.id == topic.id);
         if was.is_none_or(|was| {
-            (was.version, &was.config, was.has_page_writes) != (topic.version, &topic.config, topic.has_page_writes)
+            (was.version, &was.config, was.has_page_writes, was.has_mixed_keys)
+                != (topic.version, &topic.config, topic.has_page_writes, topic.has_mixed_keys)
         }) {
             topics.insert(name.as_str().as_bytes(), &*rows::encode_topic(topic))?;
         }

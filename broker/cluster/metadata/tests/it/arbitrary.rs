@@ -191,6 +191,8 @@ impl Draw<'_> {
             10 => ChangeTiers(self.list(1..3, Self::tier_entry)),
             3 => CommitTable { topic: topic.id, version: self.near(table_version), commit: self.table_commit() },
             1 => NotePageWrites { topic: topic.id },
+            1 => NoteMixedKeys { topic: topic.id },
+            1 => NoteDefaultRetention { ms: 60_000 },
             1 => OwnTable { name: topic.name, owner: self.owner() },
             20 => ChangeRegistry(self.registry_change()),
             2 => PutWebhook { queue: self.queue(), webhook: self.webhook() },

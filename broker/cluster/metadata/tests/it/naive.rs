@@ -216,6 +216,14 @@ impl Naive {
                 assert!(after.topics.by_id(*topic).is_none_or(|(_, topic)| topic.has_page_writes));
                 true
             }
+            Command::NoteMixedKeys { topic } => {
+                assert!(after.topics.by_id(*topic).is_none_or(|(_, topic)| topic.has_mixed_keys));
+                true
+            }
+            Command::NoteDefaultRetention { ms } => {
+                assert!(after.default_retentions_ms.contains(ms));
+                true
+            }
             Command::OwnTable { name, owner } => {
                 let with_table = after.topics.get(name).filter(|topic| after.table(topic.id).is_some());
                 assert!(with_table.is_none_or(|topic| after.table_owner(topic.id) == Some(owner)));

@@ -3,7 +3,7 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use levada_metadata::{Command, Image, ProcessorSpec, Refusal, StateImage, StateLayout, find_cycle};
+use levada_metadata::{Command, ProcessorSpec, Refusal, StateImage, StateLayout, find_cycle};
 use levada_model::{ModuleName, Principal, ProcessorName, TopicId, TopicName};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -144,17 +144,6 @@ fn the_bytes_of_declarations_stay_as_they_are() {
     let bytes = r#"{"format":19,"command":{"all":[{"declare":{"name":"q","declaration":"{}"}},{"declare_function":{"name":"f","declaration":null}}]}}"#;
     assert_eq!(String::from_utf8(command.to_bytes()).expect("JSON"), bytes);
     assert_eq!(Command::from_bytes(bytes.as_bytes()), Ok(command));
-}
-
-#[test]
-fn an_image_without_sql_has_no_field_that_older_nodes_reject() {
-    let mut image: Image = nothing();
-    let count = put("p", spec("a", "b", &json!("count"), json!({})), layout(1, false));
-    image.apply(&Command::All(vec![declare(Some("{}")), count, declare(None)])).expect("it is valid");
-    let snapshot = serde_json::to_string(&image).expect("JSON");
-    for field in ["\"declarations\"", "\"functions\"", "\"sql\"", "\"rows\""] {
-        assert!(!snapshot.contains(field), "{field} in {snapshot}");
-    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use levada_membership::{
     follow_image, follow_image_async, resignation_of_lost,
 };
 use levada_module_registry::Modules;
-use levada_node_context::{Context, ContextParts, Counters, Disks, ProducerIds, StorageQuotas};
+use levada_node_context::{Context, ContextParts, Counters, Disks, ProducerIds, StorageQuotas, TableHolds};
 use levada_partition::{LogDirectory, WriteFailure};
 use levada_replicas::Replicas;
 use levada_running_coordinators::{
@@ -226,6 +226,7 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
     let peers = metadata.peers().clone();
     let clock = directory.node_clock();
     let access = Arc::new(Access::new(&options.access, metadata.clone(), clock.clone()));
+    let table_holds = Arc::new(TableHolds::new(metadata.clone(), clock.clone(), options.default_retention_ms));
     let host = options.modules.clone();
     if let Some(host) = &host {
         host.set_clock(clock.clone());
@@ -238,6 +239,7 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
         data_dir: options.data_dir.clone(),
         storage_quotas: StorageQuotas::new(metadata.clone(), catalog.clone()),
         default_retention_ms: options.default_retention_ms,
+        table_holds,
         disks: Disks::new(metadata.clone(), options.watermarks),
         catalog,
         directory,
@@ -380,6 +382,7 @@ impl Parts {
         context.spawn(maintenance::follow_hangs(self.topics.clone()));
         context.spawn(self.audit.clone().run());
         context.spawn(context.access.clone().store_login_requirement());
+        context.spawn(context.table_holds.clone().store_default_retention());
         context.spawn(context.access.clone().store_logins());
         context.spawn(context.access.clone().expire_logins());
         context.spawn(self.module_changes.clone().roll_back_trials());

@@ -3,22 +3,12 @@
 //!
 //! Not here: which records a queue holds (`levada_coordinator`).
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
-
 use levada_extension::TopicPartition;
 use levada_metadata::{Image, TopicImage};
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName, dead_letter};
 use levada_running_coordinators::Groups;
 
 use super::TopicChanges;
-
-/// The result of [`Image::topics_kept_for_tables`], which parses all declarations, and the image that gave it.
-#[derive(Default)]
-pub(super) struct TableHolds {
-    image: Weak<Image>,
-    topics: BTreeSet<TopicId>,
-}
 
 impl TopicChanges {
     /// Asks the coordinators which records their queues hold. Call it before retention runs.
@@ -29,20 +19,10 @@ impl TopicChanges {
 
     /// Retention keeps the records of a partition from this offset on.
     pub(crate) fn kept_from(&self, image: &Image, topic: TopicId, partition: PartitionIndex) -> Offset {
-        if self.is_kept_for_table(topic) {
+        if self.context.table_holds.keeps(topic) {
             return Offset(0);
         }
         image.kept_from(topic, partition).min(self.queue_holds.lock().kept_from(TopicPartition { topic, partition }))
-    }
-
-    fn is_kept_for_table(&self, topic: TopicId) -> bool {
-        let image = self.context.metadata.image();
-        let mut holds = self.table_holds.lock();
-        if holds.image.as_ptr() != Arc::as_ptr(&image) {
-            let topics = image.topics_kept_for_tables(self.context.default_retention_ms);
-            *holds = TableHolds { image: Arc::downgrade(&image), topics };
-        }
-        holds.topics.contains(&topic)
     }
 }
 

@@ -12,11 +12,12 @@ mod modules;
 mod pass;
 mod repeats;
 mod schemas;
+mod table_keys;
 mod transaction;
 mod types;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use levada_access::Quota;
 use levada_engine_errors::ProduceError;
@@ -37,6 +38,7 @@ pub(crate) use append::keyed_producer;
 pub(crate) use checks::check_replicas;
 pub use kafka::{AcceptedBatch, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, StoredBatch};
 pub(crate) use lasting_keys::{find_replay, has_key, has_lasting_key};
+pub use table_keys::{TableKeys, WrittenKey};
 #[cfg(test)]
 pub(crate) use transaction::{TransactionErrors, add_partitions};
 pub use types::{Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
@@ -49,6 +51,8 @@ pub(crate) struct RecordWriter {
     pub(crate) auto_create_topics: bool,
     /// The partitions of such a topic.
     pub(crate) num_partitions: u32,
+    /// Set by the service for SQL.
+    pub(crate) table_keys: OnceLock<Weak<dyn TableKeys>>,
 }
 
 impl RecordWriter {
@@ -58,7 +62,14 @@ impl RecordWriter {
         auto_create_topics: bool,
         num_partitions: u32,
     ) -> Self {
-        Self { context: topics.context().clone(), topics, transactions, auto_create_topics, num_partitions }
+        Self {
+            context: topics.context().clone(),
+            topics,
+            transactions,
+            auto_create_topics,
+            num_partitions,
+            table_keys: OnceLock::new(),
+        }
     }
 
     /// Adds records to the queues of their partitions. Does not wait until they are stored.

@@ -65,6 +65,7 @@ impl Groups {
         // Compaction keeps each key's newest record, which is no loss. With a tier, it is all that a compacted topic
         // gets.
         let has_retention = options.retains
+            && !context.table_holds.keeps(topic.image.id)
             && !(is_tiered && topic.config.cleanup.compact)
             && (options.retention_ms.is_some() || options.retention_bytes.is_some());
         if !has_retention {

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
 
 use levada_harness::patiently;
-use levada_kafka::TestClient;
 use levada_kafka::messages::{api_versions, fetch, metadata, produce};
+use levada_kafka::{ErrorCode, TestClient};
 use levada_log::{Batch, BatchBuilder, NewBatch};
 use levada_model::{Compression, Header, LeaderEpoch, Offset, Record, Timestamp};
 use rustix::process::{Resource, Signal, getrlimit, setrlimit};
@@ -94,6 +94,51 @@ async fn records_of_one_protocol_are_read_over_the_other_byte_for_byte() {
     assert!(String::from_utf8_lossy(&metrics).contains("levada_kafka_requests_total{api=\"Produce\"} 1"));
     broker.running.signal(Signal::TERM);
     assert!(broker.running.wait().success(), "an open connection does not prevent a clean shutdown");
+}
+
+#[tokio::test]
+async fn no_protocol_adds_a_second_row_with_a_key_in_another_spelling() {
+    let broker = Broker::start(&[LISTEN]);
+    let sql = |text: &str| levada(&["sql", "--output=csv", "--url", &broker.url(""), text]).ok();
+    sql("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (7, 1)");
+
+    let mut builder = BatchBuilder::new(NewBatch { compression: Compression::Snappy, ..NewBatch::default() }, 0);
+    for key in ["8.0", "7.0"] {
+        builder.push(Timestamp(-1), &Record { key: Some(key.into()), value: Some("{}".into()), headers: Vec::new() });
+    }
+    let sent = builder.finish().expect("a batch").stamp(Offset(0), LeaderEpoch(0));
+    let partition_data = vec![produce::PartitionProduceData { index: 0, records: Some(sent.bytes()[..].into()) }];
+    let topic_data = vec![produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
+    let request = produce::Request { acks: -1, topic_data, ..Default::default() };
+    let result = broker.client().await.call_in(9, &request).await.responses.remove(0).partition_responses.remove(0);
+    assert_eq!((result.error_code, result.record_errors[0].batch_index), (ErrorCode::INVALID_RECORD, 1));
+
+    for (path, media, body) in [
+        ("/v1/topics/t/records", "application/json", json!({"records": [{"key": "007", "value": {}}]})),
+        ("/v1/topics/t/values?key_pointer=/id", "application/json", json!({"id": "7.0"})),
+        ("/topics/t", "application/vnd.kafka.binary.v2+json", json!({"records": [{"key": "Ny4w", "value": "e30="}]})),
+        (
+            "/v1/transactions/execute",
+            "application/json",
+            json!({"records": [{"topic": "t", "key": "7.0", "value": {}}]}),
+        ),
+    ] {
+        let post = http_client().post(broker.url(path)).header("content-type", media).body(body.to_string());
+        let response = post.send().await.expect("a response");
+        assert_eq!(response.status(), 422, "{path}");
+        let text = response.text().await.expect("a body");
+        assert!(text.contains("in another spelling"), "{path}: {text}");
+    }
+    assert_eq!(sql("SELECT id, n FROM t").lines().collect::<Vec<_>>(), ["id,n", "7,1"]);
+}
+
+#[test]
+fn a_new_partition_count_for_a_compacted_topic_needs_consent() {
+    let server = crate::program::Server::new(&["--modules=false"]);
+    server.levada(&["topic", "create", "t", "--config=cleanup.policy=compact"]).ok();
+    server.pipe(&["produce", "t", "--key=a"], "1\n").ok();
+    assert!(server.levada(&["topic", "alter", "t", "--partitions=2"]).failed(1).contains("--yes"));
+    server.levada(&["topic", "alter", "t", "--partitions=2", "--yes"]).ok();
 }
 
 #[test]

@@ -74,7 +74,9 @@ pub(crate) fn problem(error: ProduceError, pointer: RecordPointer) -> Problem {
         ProduceError::Rejected { .. } => Problem::new(ErrorCode::RecordRejected, detail),
         ProduceError::BatchRecords { faults, .. } => Problem { detail, ..record(&faults[0].1) },
         ProduceError::TooMuchText => too_much_text(detail),
-        ProduceError::PartitionerBusy { .. } => Problem::new(ErrorCode::Overloaded, detail),
+        ProduceError::PartitionerBusy { .. } | ProduceError::KeysUnchecked(_) => {
+            Problem::new(ErrorCode::Overloaded, detail)
+        }
         ProduceError::Partitioner { fault: ModuleCallError::TooLarge { bytes_max, .. }, .. }
         | ProduceError::Validator { fault: ModuleCallError::TooLarge { bytes_max, .. }, .. } => {
             too_large_for_module(detail, bytes_max)
@@ -179,9 +181,10 @@ fn record(error: &RecordFault) -> Problem {
         RecordFault::Rejected { .. } => Problem::new(ErrorCode::RecordRejected, detail),
         RecordFault::Schema(fault) if fault.cause == SchemaCause::TooLarge => too_much_text(detail),
         RecordFault::Schema(_) => Problem::new(ErrorCode::SchemaMismatch, detail),
-        RecordFault::TooManyHeaders { .. } | RecordFault::NoPartition(_) | RecordFault::Timestamp { .. } => {
-            Problem::new(ErrorCode::InvalidRecord, detail)
-        }
+        RecordFault::TooManyHeaders { .. }
+        | RecordFault::NoPartition(_)
+        | RecordFault::Timestamp { .. }
+        | RecordFault::KeySpelling { .. } => Problem::new(ErrorCode::InvalidRecord, detail),
     }
 }
 
@@ -191,7 +194,7 @@ fn member(error: &RecordFault) -> String {
         RecordFault::Schema(fault) => return format!("/{}{}", fault.part, in_value(error)),
         RecordFault::TooLarge { .. } | RecordFault::TooLargeForModule { .. } | RecordFault::Rejected { .. } => "",
         RecordFault::TooManyHeaders { .. } => "/headers",
-        RecordFault::NoKey => "/key",
+        RecordFault::NoKey | RecordFault::KeySpelling { .. } => "/key",
         RecordFault::NoPartition(_) | RecordFault::Retiring(_) => "/partition",
         RecordFault::Timestamp { .. } => "/timestamp",
     };

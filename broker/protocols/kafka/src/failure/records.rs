@@ -79,9 +79,9 @@ fn refusal_code(error: &ProduceError, version: i16) -> ErrorCode {
         ProduceError::TooManyRecords | ProduceError::TooMuchText => ErrorCode::MESSAGE_TOO_LARGE,
         ProduceError::NotEnoughReplicas { .. } => ErrorCode::NOT_ENOUGH_REPLICAS,
         ProduceError::Cluster(error) => append_code(error),
-        ProduceError::Validator { fault: ModuleCallError::Busy(_), .. } | ProduceError::Quota(_) => {
-            ErrorCode::REQUEST_TIMED_OUT
-        }
+        ProduceError::Validator { fault: ModuleCallError::Busy(_), .. }
+        | ProduceError::Quota(_)
+        | ProduceError::KeysUnchecked(_) => ErrorCode::REQUEST_TIMED_OUT,
         ProduceError::StorageQuota { .. } => ErrorCode::POLICY_VIOLATION,
         ProduceError::DiskLow { .. } => storage_error(version),
         ProduceError::Closing | ProduceError::Fenced(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,

@@ -182,6 +182,20 @@ async fn partitions_can_only_be_added() {
 }
 
 #[tokio::test]
+async fn a_compacted_topic_with_records_gets_no_further_partitions() {
+    let broker = Broker::start().await;
+    broker.create_topic_with("t", 1, json!({"cleanup.policy": "compact"})).await;
+    let mut client = broker.client().await;
+    store(&mut client, 0, batch(&["a"])).await;
+    for validate_only in [true, false] {
+        let wanted = vec![create_partitions::Topic { name: "t".into(), count: 2, assignments: None }];
+        let response = client.call(&create_partitions::Request { topics: wanted, validate_only, timeout_ms: 0 }).await;
+        assert_eq!(response.results[0].error_code, ErrorCode::POLICY_VIOLATION);
+    }
+    assert_eq!(topics(&mut client, &["t"], false).await[0].partitions.len(), 1);
+}
+
+#[tokio::test]
 async fn each_deleted_topic_has_a_result_by_name_or_by_id() {
     let broker = Broker::start().await;
     let ids = [broker.create_topic("a", 1).await, broker.create_topic("b", 1).await];

@@ -1,6 +1,7 @@
 //! The key index of one topic: its entries in memory, those in its file, and how far it has read. Not here: the reading
 //! (`key_index`).
 
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -241,23 +242,27 @@ impl KeyIndex {
         }
     }
 
-    /// Returns the locations of these keys, including their other spellings.
-    pub(super) fn places_in_any_spelling(&mut self, keys: &[KeyHash]) -> Result<FoundLocations, FileError> {
+    /// Returns the locations of these keys, including their other spellings, and the key of each other spelling.
+    pub(super) fn places_in_any_spelling(
+        &mut self,
+        keys: &[KeyHash],
+    ) -> Result<(FoundLocations, HashMap<KeyHash, KeyHash>), FileError> {
+        let mut respelled = HashMap::new();
         if self.candidates.iter().len() == 0 && !self.file.as_ref().is_some_and(IndexFile::has_candidates) {
-            return self.locations_of(keys);
+            return Ok((self.locations_of(keys)?, respelled));
         }
         let view = self.view();
         let ranks = Rank::ALWAYS_READ..=Rank::ALWAYS_READ;
-        let mut spellings = keys.to_vec();
         for key in keys {
             self.visit_candidates(key.to_value(), &ranks, &view, &mut |candidate| {
-                spellings.push(candidate.location.key);
+                respelled.insert(candidate.location.key, *key);
                 true
             })?;
         }
+        let mut spellings: Vec<_> = keys.iter().chain(respelled.keys()).copied().collect();
         spellings.sort_unstable();
         spellings.dedup();
-        self.locations_of(&spellings)
+        Ok((self.locations_of(&spellings)?, respelled))
     }
 
     /// Any value whose key SQL writes in another way. The index must have no column. Blocks if it has a file.

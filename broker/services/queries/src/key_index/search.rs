@@ -1,5 +1,6 @@
 //! Finds the locations of the wanted rows in one key index. Not here: which index serves a request (`key_index`).
 
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -45,6 +46,8 @@ pub(crate) struct Snapshot {
     pub(crate) partitions: Vec<IndexedPartition>,
     /// Any value whose key SQL writes in another way, if [spellings](WantedRows::Spellings) were wanted.
     pub(crate) other_spelling: Option<KeyLocation>,
+    /// The wanted key for each of its other spellings.
+    pub(crate) respelled: HashMap<KeyHash, KeyHash>,
     /// The records that the index has read from the log for it.
     pub(crate) read: u64,
 }
@@ -125,8 +128,8 @@ impl KeyIndexes {
                 let found = self.read(who, topic, index, keys.len(), move |index| {
                     Ok((index.places_in_any_spelling(&keys)?, index.find_other_spelling()?))
                 });
-                let ((locations, other_spelling), index) = found.await?;
-                Snapshot { other_spelling, ..Snapshot::new(locations, index.partitions.clone()) }
+                let (((locations, respelled), other_spelling), index) = found.await?;
+                Snapshot { other_spelling, respelled, ..Snapshot::new(locations, index.partitions.clone()) }
             }
             WantedRows::Values(values) => self.find_values(who, topic, index, values, None).await?,
             WantedRows::Times(times, values) => match index.minutes.values(values, times, self.list_places_max()) {
@@ -227,7 +230,15 @@ impl KeyIndexes {
 
 impl Snapshot {
     fn new(locations: FoundLocations, partitions: Vec<IndexedPartition>) -> Self {
-        Self { locations, pages: None, bound: None, partitions, other_spelling: None, read: 0 }
+        Self {
+            locations,
+            pages: None,
+            bound: None,
+            partitions,
+            other_spelling: None,
+            respelled: HashMap::new(),
+            read: 0,
+        }
     }
 }
 

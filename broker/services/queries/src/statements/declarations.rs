@@ -11,6 +11,7 @@ use levada_processors::{Dependency, StatementChange, dependants, gives_same_rows
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind, PersistentQuery};
 use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
+use serde::Serialize;
 use serde_json::Value;
 
 use super::texts::kind_word;
@@ -24,6 +25,16 @@ pub(super) enum DropScope {
     /// The topic stays.
     Declaration,
     WithTopic,
+}
+
+/// A declaration, with what is no part of its meaning.
+#[derive(Serialize)]
+struct StoredDeclaration<'a> {
+    #[serde(flatten)]
+    declaration: &'a Declaration,
+    /// Whether its author may not write the topic of this table. Its key then restricts no producer.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_by_reader: bool,
 }
 
 impl Attempt<'_> {
@@ -77,7 +88,12 @@ impl Attempt<'_> {
             self.check_view_topic(&name, &topic, span).await?;
         }
         let replaces = self.image.declarations.contains_key(&name);
-        let stored = self.to_stored_source(serde_json::to_string(&declaration), replaces, span)?;
+        let may_write =
+            [Operation::Write, Operation::Alter].map(|right| self.has_access(right, Resource::Topic(&topic)));
+        let is_by_reader =
+            declaration.is_table() && self.image.topics.contains_key(&topic) && !may_write.contains(&true);
+        let text = serde_json::to_string(&StoredDeclaration { declaration: &declaration, is_by_reader });
+        let stored = self.to_stored_source(text, replaces, span)?;
         let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;
         let mut change = query.map(|query| self.query_change(&name, query, span)).transpose()?.unwrap_or_default();
         change.declaration = Some(Command::Declare { name, declaration: Some(stored) });

@@ -79,7 +79,7 @@ impl Attempt<'_> {
         }
         let engine = &self.service.engine;
         let stored = engine.topic(&TopicName::new(topic).ok()?)?;
-        if !TopicConfig::has_default_retention(&stored.state().image.config, engine.default_retention_ms()) {
+        if !self.image.has_default_retention(&stored.state().image, engine.default_retention_ms()) {
             return Some(format!(
                 "the topic {topic} deletes records by their age or size, so the table {name} loses each row that \
                  is not written again: set cleanup.policy=compact for the topic"

@@ -3,28 +3,21 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_api::SqlDone;
 use levada_engine::{Encoding, Idempotence, Placed, ProduceError, ProduceRecord, ProduceRequest};
 use levada_metadata::Image;
-use levada_model::{Operation, Principal, Record, Resource, Timestamp, TopicName, Warning};
+use levada_model::{Operation, Principal, Record, Resource, Timestamp, TopicName};
 use levada_processors::{StatementChange, make_local};
-use levada_sql::plan::{NewRecord, Plan, WrittenSchemas};
+use levada_sql::plan::{NewRecord, WrittenSchemas};
 use levada_sql::{KeyColumns, Span, SqlError};
 use levada_threads::boxed;
-use tokio::time::timeout;
 
 use super::{Answer, Attempt, Attempted, SqlWriteOptions, checked_name, done};
 use crate::catalog::Planned;
 use crate::error::QueryCause;
-use crate::key_index::{IndexForm, WantedRows, duplicate_warning};
-use crate::sample::readable_topic;
 use crate::service::QueryService;
 use crate::tombstones::{Search, key_form, pass_millisecond};
-
-/// The longest time that an `INSERT` waits for the index of a small table, because only a warning depends on it.
-const INDEX_WAIT: Duration = Duration::from_secs(1);
 
 impl QueryService {
     /// The warnings about the target of a statement that [`run`](super::run) does not take.
@@ -162,34 +155,6 @@ impl Attempt<'_> {
             pass_millisecond().await;
         }
         Ok(())
-    }
-
-    /// Warns if the producers of a table spell keys in another way than SQL does. The identity of a key is its bytes,
-    /// so `["a","u"]` does not replace the row of `["a", "u"]`.
-    ///
-    /// Returns `None` for a principal that may not read the table, and for a large table whose index is not ready.
-    #[boxed]
-    pub(super) async fn spelling_warning(&self, plan: &Plan) -> Option<Warning> {
-        let Plan::Write { is_delete: false, name, topic, records, .. } = plan else { return None };
-        let row = self.declared(name)?.row;
-        let columns = KeyColumns::with_spellings(&row)?;
-        let topic = readable_topic(self.service, self.who, topic).await?;
-        let indexes = &self.service.indexes;
-        let form =
-            IndexForm::of_keys(key_form(&self.service.engine, &topic, Some(&row)).with_spellings_of(Some(&columns)));
-        let mut keys: Vec<_> = records.iter().filter_map(|new| Some(indexes.hasher.hash(new.key.as_ref()?))).collect();
-        keys.sort_unstable();
-        let found = timeout(INDEX_WAIT, indexes.find_if_ready(self.who, &topic, &form, WantedRows::Spellings(&keys)));
-        let found = found.await.ok()??;
-        if let Some(duplicate) = found.locations.rows.iter().find(|row| keys.binary_search(&row.key).is_err()) {
-            return Some(duplicate_warning(self.who, topic.name(), *duplicate));
-        }
-        found.other_spelling.is_some().then(|| {
-            Warning::advice(format!(
-                "{name} has keys that are spelled in another way than INSERT writes them, such as with spaces, so a \
-                 producer of such keys would not replace these rows: write all keys in one spelling"
-            ))
-        })
     }
 
     async fn produce(&self, topic: &TopicName, request: ProduceRequest) -> Result<Vec<Placed>, QueryCause> {

@@ -7,7 +7,7 @@ mod spellings;
 use std::assert_matches;
 use std::time::Duration;
 
-use levada_engine::{Election, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
+use levada_engine::{Election, Idempotence, ProduceError, ProduceRecord, ProduceRequest, TransactionOutcome};
 use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{create, eventually, me, name, p, pass, produce, request, simulate};
 use levada_history::Dice;
@@ -61,11 +61,15 @@ const QUERIES: [&str; 26] = [
 ];
 
 async fn declare(node: &Node, partitions: u32) {
+    create_topics(node, partitions).await;
+    node.sql(DECLARATIONS).await;
+}
+
+async fn create_topics(node: &Node, partitions: u32) {
     node.create_stream("s", partitions).await;
     for topic in ["o", "p", "w"] {
         node.create_table(topic, partitions).await;
     }
-    node.sql(DECLARATIONS).await;
 }
 
 /// The sorted rows and warnings, and the number of skipped records. The example in a warning depends on the sizes of
@@ -130,12 +134,24 @@ fn random_record(dice: &mut Dice, topic: &str, now: i64) -> ProduceRecord {
     record_at(&key, &value, time)
 }
 
+/// Stores the records, without those that would miss a row in another spelling.
+async fn write_accepted(node: &Node, topic: &str, mut records: Vec<ProduceRecord>, once: Idempotence) {
+    loop {
+        let attempt = ProduceRequest { once: once.clone(), ..request(records.clone()) };
+        match node.produce(&me(), &name(topic), attempt).await {
+            Err(ProduceError::Records(faults)) => drop(records.remove(faults[0].0)),
+            Err(ProduceError::Empty) | Ok(_) => return,
+            Err(error) => panic!("{error}"),
+        }
+    }
+}
+
 async fn write_and_abort(node: &Node, topic: &str, records: Vec<ProduceRecord>) {
     let id = TransactionalId::new("x").unwrap();
     let producer = node.init_transactional_producer(&me(), &id, 60_000).await.unwrap();
     let transaction = node.begin_transaction(&me(), producer.id, producer.epoch).await.unwrap();
     let once = Idempotence::Transaction { transaction, sequence: None };
-    node.produce(&me(), &name(topic), ProduceRequest { once, ..request(records) }).await.unwrap();
+    write_accepted(node, topic, records, once).await;
     // The indexes stop before an open transaction.
     compare(node, &QUERIES[5].replace("$S", "1")).await;
     node.end_transaction(&me(), transaction, TransactionOutcome::Abort).await.unwrap();
@@ -146,7 +162,7 @@ async fn change_topic(node: &Node, dice: &mut Dice, topic: &str, now: i64) {
     if dice.falls(15) {
         write_and_abort(node, topic, (0..5).map(|_| random_record(dice, topic, now)).collect()).await;
     }
-    produce(node, topic, (0..count).map(|_| random_record(dice, topic, now)).collect()).await;
+    write_accepted(node, topic, (0..count).map(|_| random_record(dice, topic, now)).collect(), Idempotence::No).await;
     if topic != "s" && dice.falls(25) {
         node.compact(topic).await;
         pass(Duration::from_millis(1_100)).await;
@@ -165,7 +181,11 @@ fn indexed_queries_equal_scans_after_aborts_truncation_compaction_eviction_and_f
         simulate(seed, async {
             let cluster = Cluster::start(nodes).await;
             let node = cluster.node(1).with_sql_memory(memory_bytes);
-            declare(&node, 2).await;
+            create_topics(&node, 2).await;
+            // Only before the declaration can a key get two rows.
+            let twins = (0..12).flat_map(|id| [product(id, 1, 1), record_at(&format!("{id}.0"), r#"{"price":2}"#, 1)]);
+            produce(&node, "p", twins.collect()).await;
+            node.sql(DECLARATIONS).await;
             let mut dice = Dice::new(seed);
             for step in 0..quick_or_full(4_i64, 7) {
                 for topic in ["p", "s", "o", "w"] {

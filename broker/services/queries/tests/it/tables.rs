@@ -1,12 +1,17 @@
 //! A row of a table stays until it is deleted, and then stays deleted, or its readers are warned.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
-use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, StartPosition, TransactionOutcome};
+use levada_engine::{
+    AlterTopic, EngineStore, Idempotence, ProduceRecord, ProduceRequest, StartPosition, TransactionOutcome,
+};
 use levada_harness::schemas::{avro_string, framed, register};
 use levada_harness::{create, fetch, me, name, pass, produce, request, simulate};
 use levada_model::{Operation, Principal, ResourceKind, SchemaType, TransactionalId};
+use levada_object_store::SimStore;
 use serde_json::{Value, json};
 
 use crate::key_index::in_partition;
@@ -76,9 +81,9 @@ fn delete_reaches_each_partition_with_a_value_also_a_retiring_one_and_needs_only
 fn deleted_rows_leave_the_log_whatever_their_partitions_and_spellings_are() {
     on_one_node(async |node| {
         node.create_table("t", 3).await;
-        node.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KEY_FORMAT='JSON')").await;
         let keys = [(0, "7"), (1, "7"), (1, r#"{"id": 7}"#), (2, r#"{"ID":7}"#), (2, "8")];
         produce(&node, "t", keys.map(|(partition, key)| in_partition(partition, key, ROW, 1)).into()).await;
+        node.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KEY_FORMAT='JSON')").await;
         node.sql("DELETE FROM t WHERE id = 7").await;
         assert_eq!(remains(&node, 3).await, [(2, "8".to_owned())]);
     });
@@ -200,5 +205,43 @@ fn a_table_keeps_its_rows_unless_the_retention_of_its_topic_is_chosen() {
         assert_eq!(count("t").await, [json!({"n": 0})]);
         let other = late.replace("late", "other").replace("'s'", "'t'");
         assert!(warnings(&node, &other).await.contains("set cleanup.policy=compact for the topic"));
+    });
+}
+
+#[test]
+fn a_tiered_table_keeps_its_rows_after_a_restart_with_another_default_retention() {
+    simulate(1, async {
+        let default_ms = Arc::new(AtomicI64::new(60_000));
+        let flag = default_ms.clone();
+        let store = SimStore::new(1).root();
+        let cluster = Cluster::start_with(1, move |_, options| {
+            options.default_retention_ms = Some(flag.load(Ordering::Relaxed));
+            options.store = Some(EngineStore { root: store.clone(), has_url: true });
+        })
+        .await;
+        let node = cluster.node(1);
+        for topic in ["t", "s"] {
+            create(&node, topic, 1, &[]).await;
+            node.write(topic, &[("a", ROW, 1), ("b", ROW, 1)]).await;
+        }
+        node.sql(TABLE).await;
+        cluster.stop(1).await;
+        default_ms.store(120_000, Ordering::Relaxed);
+        cluster.restart(1).await;
+        let node = cluster.node(1);
+        pass(Duration::from_mins(5)).await;
+        node.run_maintenance().await;
+        assert_eq!(node.rows(COUNT).await, [json!({"n": 2})]);
+        assert_eq!(node.rows("SELECT COUNT(*) AS n FROM s").await, [json!({"n": 0})]);
+
+        for (hours, rows) in [(1, 2), (25, 0)] {
+            node.sql("DROP TABLE t").await;
+            node.run_maintenance().await;
+            cluster.pass_on_all_clocks(hours * 3_600_000).await;
+            node.run_maintenance().await;
+            node.sql(TABLE).await;
+            assert_eq!(node.rows(COUNT).await, [json!({ "n": rows })]);
+            node.run_maintenance().await;
+        }
     });
 }

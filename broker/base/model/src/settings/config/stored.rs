@@ -103,9 +103,9 @@ impl ConfigKey {
 
 impl TopicConfig {
     /// Whether these settings delete records by a retention that nobody has chosen for the topic. Each new topic stores
-    /// the node's `default_ms`, so that value is no choice.
-    pub fn has_default_retention(set: &BTreeMap<String, Value>, default_ms: Option<i64>) -> bool {
-        let is_default = set.get(Self::RETENTION).is_none_or(|ms| ms.as_i64() == default_ms);
+    /// the default of its node, so none of the `defaults_ms` is a choice.
+    pub fn has_default_retention(set: &BTreeMap<String, Value>, defaults_ms: &[i64]) -> bool {
+        let is_default = set.get(Self::RETENTION).is_none_or(|ms| defaults_ms.iter().any(|default| ms == default));
         is_default && !CleanupPolicy::of(set).compact && value_of(set, "retention.bytes") == -1
     }
 

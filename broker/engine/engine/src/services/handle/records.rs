@@ -1,12 +1,12 @@
 //! How a service reads and produces records, with and without a transaction.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use levada_access::{Owner, Quota, QuotaExceeded};
 use levada_coordinator::{Committed, Producer, TransactionHandle};
 use levada_engine_errors::{FetchError, ProduceError, StoreError, TransactionError};
 use levada_extension::TopicPartition;
-use levada_metadata::StartPosition;
+use levada_metadata::{Command, StartPosition};
 use levada_model::{
     ClusterError, GroupName, Offset, Operation, PartitionIndex, Principal, ProcessorName, Resource, TopicId, TopicName,
 };
@@ -21,7 +21,9 @@ use levada_topic_catalog::{KeyLock, PartitionHandle, Topic};
 use super::EngineHandle;
 use crate::background::compaction::may_be_compacted;
 use crate::write::execute::{ExecuteRecord, ExecuteRequest};
-use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, find_replay, has_lasting_key};
+use crate::write::produce::{
+    Accepted, ProduceRecord, ProduceRequest, Produced, TableKeys, find_replay, has_lasting_key,
+};
 
 /// Reading.
 impl EngineHandle {
@@ -257,5 +259,19 @@ impl EngineHandle {
     /// None in a cluster, where these syncs are on several nodes.
     pub fn expect_commit(&self, producer: Producer) -> Option<ExpectedCommit> {
         self.context.is_alone().then(|| self.context.expected_commits.expect(producer.id))
+    }
+
+    /// Lets all later writes check their keys. The first call counts.
+    pub fn set_table_keys(&self, table_keys: Weak<dyn TableKeys>) {
+        self.writer.table_keys.get_or_init(|| table_keys);
+    }
+
+    /// Tells all nodes that the keys of a topic's table are spelled in several styles. The upgrade must be final.
+    #[boxed]
+    pub async fn note_mixed_keys(&self, topic: &Topic) {
+        match self.context.metadata.propose(Command::NoteMixedKeys { topic: topic.id() }).await {
+            Ok(_) => self.topics.wait_for_other_nodes().await,
+            Err(error) => tracing::debug!(topic = %topic.name(), %error, "the mixed keys of a table were not noted"),
+        }
     }
 }

@@ -17,7 +17,7 @@ use super::append::{placed, stored_time};
 use super::checks::{check_partition, check_record, check_replicas};
 use super::transaction::{self, TransactionErrors};
 use super::types::{Acks, BatchesRequest, Produced};
-use super::{RecordWriter, modules, repeats, schemas};
+use super::{RecordWriter, modules, repeats, schemas, table_keys};
 
 /// The most bytes of a record in a batch besides key, value and headers.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 40 + limits::RECORD_HEADERS_MAX * 10;
@@ -140,7 +140,7 @@ impl RecordWriter {
         Ok(Produced { records, duplicate })
     }
 
-    /// Returns the batches if all records fit the topic's schemas, and its validator accepts them.
+    /// Returns the batches if all records fit the topic's schemas and its table, and its validator accepts them.
     pub(super) async fn validate_batches(
         &self,
         who: &Principal,
@@ -149,7 +149,8 @@ impl RecordWriter {
         partition: PartitionIndex,
         batches: Vec<BatchBuf>,
     ) -> Result<Vec<BatchBuf>, ProduceError> {
-        if !state.checks_records() {
+        let table_keys = self.table_keys_of(topic);
+        if !state.checks_records() && table_keys.is_none() {
             return Ok(batches);
         }
         let bytes = batches.iter().map(|batch| batch.header().size_bytes).sum();
@@ -162,6 +163,9 @@ impl RecordWriter {
         .await;
         let sections = sections.map_err(|error| ProduceError::Batch { index: 0, detail: error.to_string() })?;
         schemas::check_batches(&self.context, who, topic.name(), &state.config, &sections).await?;
+        if let Some(table_keys) = table_keys {
+            table_keys::check_batches(&*table_keys, who, topic, &sections).await?;
+        }
         modules::validate_batches(&self.context, who, topic, state, partition, sections).await?;
         Ok(batches)
     }

@@ -158,8 +158,10 @@ impl RecordWriter {
         self.context.storage_quotas.check(topic.name())?;
         self.context.disks.check(state, &mut [partition].into_iter())?;
         let header = BatchHeader::parse(&bytes)?;
-        // A validator returns a verdict for each record, and a schema may return a fault.
-        if state.checks_records() && header.record_count as usize > limits::REQUEST_RECORDS_MAX {
+        // A validator returns a verdict for each record, and a schema or a table may return a fault.
+        if header.record_count as usize > limits::REQUEST_RECORDS_MAX
+            && (state.checks_records() || self.table_keys_of(topic).is_some())
+        {
             return Err(ProduceError::TooManyRecords.into());
         }
         let work = if header.compression() == Compression::None { CpuWork::Check } else { CpuWork::Unpack };

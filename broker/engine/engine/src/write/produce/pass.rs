@@ -59,11 +59,12 @@ impl<'a> Pass<'a> {
         Self { writer, who, topic, producer, state: topic.state_full(), now: writer.context.directory.now() }
     }
 
-    /// Whether the request is valid, and has no schema, no module and no earlier attempt. It then skips the steps,
-    /// whose futures cost more than the append of a small record.
+    /// Whether the request is valid, and has no schema, no module, no keys to check and no earlier attempt. It then
+    /// skips the steps, whose futures cost more than the append of a small record.
     pub(super) fn needs_only_partitions(&self, request: &ProduceRequest) -> bool {
         matches!(request.once, Idempotence::No)
             && !self.state.has_modules()
+            && self.writer.table_keys_of(self.topic).is_none()
             && !schemas::is_encoded(&self.state.config, request)
             && self.writer.check(self.topic.name(), &self.state, request, self.now).is_ok()
     }
@@ -104,12 +105,9 @@ impl<'a> Pass<'a> {
         request: ProduceRequest,
         refusal: Option<Refusal>,
     ) -> Result<ProduceRequest, ProduceError> {
-        let Placement { mut request, partitions, stored } =
-            self.place(request, StoredParts::default(), refusal).await?;
-        let context = &self.writer.context;
-        modules::validate(context, self.who, self.topic, &self.state, &mut request, (&partitions, &stored), self.now)
-            .await?;
-        Ok(request)
+        let mut placement = self.place(request, StoredParts::default(), refusal).await?;
+        self.check_new_records(&mut placement).await?;
+        Ok(placement.request)
     }
 
     /// Chooses the partition of each record. A stored record keeps its partition. The refusal fails the request, unless
@@ -144,13 +142,11 @@ impl<'a> Pass<'a> {
         Ok(Placement { request, partitions, stored })
     }
 
-    /// Checks the records that are not stored with the topic's validator, and that the placement is still right.
+    /// Checks the records that are not stored, and that the placement is still right.
     pub(super) async fn validate(&self, placement: &mut Placement) -> Result<Next, ProduceError> {
-        let Placement { request, partitions, stored } = placement;
-        let context = &self.writer.context;
-        let validated =
-            modules::validate(context, self.who, self.topic, &self.state, request, (&*partitions, &*stored), self.now);
-        if let Err(error) = validated.await {
+        let checked = self.check_new_records(placement).await;
+        let Placement { request, stored, .. } = placement;
+        if let Err(error) = checked {
             // The validator may have accepted an earlier attempt that is not committed yet.
             return match StoredParts::find(&self.state, request, self.producer, true).await {
                 Ok(later) if stored.lacks_part_of(&later) => Ok(Next::AnotherPass),
@@ -190,5 +186,13 @@ impl<'a> Pass<'a> {
         appended.transaction = transaction;
         appended.part_bytes = part_bytes;
         Ok(Accepted::from(appended))
+    }
+
+    /// Checks the records that are not stored with the topic's validator, and their keys with its table.
+    async fn check_new_records(&self, placement: &mut Placement) -> Result<(), ProduceError> {
+        let Placement { request, partitions, stored } = placement;
+        let Self { writer, who, topic, state, now, .. } = self;
+        modules::validate(&writer.context, who, topic, state, request, (&*partitions, &*stored), *now).await?;
+        writer.check_keys(who, topic, request, |index| !stored.is_stored_in(partitions[index])).await
     }
 }

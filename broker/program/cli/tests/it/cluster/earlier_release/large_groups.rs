@@ -21,6 +21,10 @@ const MEMORY: &str = "--streams-memory-bytes=4194304";
 fn large_accumulators_become_entries_and_grow_beyond_the_old_limit() {
     let nodes = unpack("node-4c4060a5");
     let mut server = Server::on(&nodes.path(1), &[MEMORY]);
+    let project = nodes.path("project").display().to_string();
+    server.levada(&["export", &project]).ok();
+    let plan = server.levada(&["apply", &project]).ok();
+    assert!(plan.contains("REBUILD reach"), "the plan says what a rebuild would correct, and starts none: {plan}");
     accept_early_queries(&server, &["reach", "sessions", "teams", "hours"]);
     visit(&server, 6, 550..650);
     visit(&server, 36, 950..1_020);
