@@ -24,7 +24,7 @@ use super::identity::Identity;
 /// The format of most rows.
 const FORMAT: u32 = 1;
 const CLUSTER_FORMAT: u32 = 13;
-/// The format of the cluster's row without default retentions, which the previous release reads.
+/// The format of the cluster's row until the upgrade is final. Afterwards, the previous release stops at this row.
 const PREVIOUS_CLUSTER_FORMAT: u32 = 12;
 const TOPIC_FORMAT: u32 = 5;
 /// The format of a topic without mixed keys, which the previous release reads.
@@ -113,7 +113,7 @@ impl ClusterRow {
         let cluster_id = image.cluster_id;
         let next_producer_id = image.next_producer_id;
         let default_retentions_ms = image.default_retentions_ms.clone();
-        let format = if default_retentions_ms.is_empty() { PREVIOUS_CLUSTER_FORMAT } else { CLUSTER_FORMAT };
+        let format = if image.nodes.is_upgraded() { CLUSTER_FORMAT } else { PREVIOUS_CLUSTER_FORMAT };
         encode(format, Self { cluster_id, next_producer_id, nodes: image.nodes.clone(), default_retentions_ms })
     }
 

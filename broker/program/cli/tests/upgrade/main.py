@@ -157,7 +157,7 @@ class Upgrade:
         node.stop()
         node.launch(self.old)
         assert node.process.child.wait(TIMEOUT_S) == 1, "the old program fails"
-        print("the old program says:", node.process.log.read_text().splitlines()[-1])
+        assert "start the newer version" in node.process.log.read_text()
         node.start(self.new)
         self.cluster.run(self.new, f"cluster describe --wait {TIMEOUT_S // 2}", node)
 
