@@ -2,6 +2,7 @@
 
 import ast
 import shutil
+from decimal import Decimal
 from pathlib import Path
 
 import pyarrow.parquet
@@ -97,6 +98,26 @@ def test_a_table_continues_in_a_data_directory_that_has_moved(sandbox: Sandbox, 
     records = check_table(node, store, COLUMNS)
     if HAS_ALL_READERS:
         assert comparable(read_with_polars(open_pyiceberg(node, store))) == expected_rows(records, COLUMNS)
+
+
+def test_decimals_arrive_exactly_at_each_size_of_their_column(sandbox: Sandbox, program: str) -> None:
+    node, store = Node(sandbox, program, "1"), Store("", None)
+    precisions = {"small": 9, "medium": 18, "large": 38}
+    properties = {name: {"type": "number", "format": "decimal", "precision": digits, "scale": 2} for name, digits in precisions.items()}
+    node.create("orders", 1, TABLE_CONFIG | {"iceberg.schema": {"properties": properties}})
+    largest = {name: "9" * (digits - 2) + ".99" for name, digits in precisions.items()}
+    values = [largest, {name: f"-{text}" for name, text in largest.items()}, dict.fromkeys(precisions, "19.99")]
+    node.produce("orders", [{"value": value} for value in values])
+    wait_for_table(node, values)
+    expected = [{name: Decimal(text) for name, text in value.items()} for value in values]
+    table = open_pyiceberg(node, store)
+    assert table.scan(selected_fields=tuple(precisions)).to_arrow().to_pylist() == expected
+    for name in precisions:
+        assert table.scan(row_filter=f"{name} < '0.00'").to_arrow().num_rows == 1, "the bounds of the file include each value"
+    if HAS_ALL_READERS:
+        with open_duckdb(store, sandbox.folder) as connection:
+            query = f"SELECT {', '.join(precisions)} FROM iceberg_scan('{table.metadata_location}')"
+            assert connection.sql(query).to_arrow_table().to_pylist() == expected
 
 
 def test_the_examples_of_the_manual_read_the_table(sandbox: Sandbox, program: str, capsys: pytest.CaptureFixture[str]) -> None:
