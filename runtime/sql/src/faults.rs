@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 
 use levada_model::{Offset, Timestamp, WarningCode, cancellation_point_now};
 
-use crate::limits::{SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
+use crate::limits::{SQL_LIST_BYTES_MAX, SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::mixed_kinds::{SeenKinds, ValueUse};
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -114,6 +114,16 @@ impl Faults {
                 ));
             }
         }
+    }
+
+    /// Counts a row in which the aggregate `subject` is NULL, because its list is too long.
+    pub(crate) fn warn_of_long_list(&mut self, subject: &str) {
+        self.count(WarningCode::ListTooLong, subject, "too long", &Value::Null, &|| {
+            format!(
+                "gave NULL for {subject}, which would keep more than {SQL_LIST_BYTES_MAX} bytes: use smaller groups, \
+                 windows or values"
+            )
+        });
     }
 
     /// Lets the record fail at a limit that has its own words.

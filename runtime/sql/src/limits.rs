@@ -45,8 +45,11 @@ pub const SQL_SERIES_VALUES_MAX: usize = 100_000;
 pub const SQL_WRITE_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of columns in a declaration or a result.
 pub const SQL_COLUMNS_MAX: usize = 1_000;
-/// Maximum number of values that `COLLECT_LIST`, `COLLECT_SET`, `TOPK` and `HISTOGRAM` keep.
-pub const SQL_COLLECTED_VALUES_MAX: usize = 1_000;
+/// Maximum number of values that `TOPK`, `LATEST_BY_OFFSET` and similar aggregates return.
+pub const SQL_TOP_VALUES_MAX: usize = 1_000;
+/// Maximum size of a group's lists, such as those of `ARRAY_AGG`, `COLLECT_LIST` and `HISTOGRAM`. A longer list is
+/// NULL, and fails a one-time query. The rest of a record is for the other columns.
+pub const SQL_LIST_BYTES_MAX: usize = 960 << 10;
 /// Maximum size of an accumulator, a computed value or a compiled pattern. Except in sliding windows, this excludes the
 /// values that `COUNT_DISTINCT` and percentiles keep, and the values that `MIN`, `MAX` and `TOPK` keep over a table.
 pub const SQL_VALUE_BYTES_MAX: usize = 1 << 20;

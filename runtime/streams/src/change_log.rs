@@ -251,8 +251,7 @@ fn encode_changes(store: &Store, gone_before: i64) -> Vec<u8> {
     let mut changes = Vec::new();
     let mut last_slot = None;
     for (slot, bounds) in store.changed() {
-        let group = store.group(slot);
-        let part = group.get(bounds);
+        let part = store.part(slot, bounds);
         // A part that expires drops its set. So a restore must know which part has a set, also among those that expire
         // now.
         if bounds.end >= gone_before
@@ -260,7 +259,7 @@ fn encode_changes(store: &Store, gone_before: i64) -> Vec<u8> {
             || store.had_entries(slot, bounds)
         {
             let has_key = last_slot.replace(slot) != Some(slot);
-            put_change(&mut changes, has_key.then(|| group.key.as_bytes()), bounds, part);
+            put_change(&mut changes, has_key.then(|| store.key(slot).as_bytes()), bounds, part);
         }
     }
     for (set, key, value) in store.changed_entries() {

@@ -10,7 +10,6 @@ mod stream_table;
 mod streams;
 mod tables;
 
-use std::hint::black_box;
 use std::ops::Range;
 
 use levada_model::Timestamp;
@@ -149,9 +148,7 @@ impl<'a> Joiner<'a> {
             }
             (JoinShape::ForeignKey { .. }, _, Side::Right) => self.add_referenced(record.group, probe),
             (JoinShape::StreamTable { .. }, _, Side::Left) => self.look_up(record.group, probe),
-            (JoinShape::StreamTable { .. }, role, Side::Right) => {
-                self.add_version(record.group, probe, role == Role::Copy)
-            }
+            (JoinShape::StreamTable { .. }, _, Side::Right) => self.add_version(record, probe),
             (JoinShape::Streams { before_ms, after_ms, .. }, ..) => {
                 let reach = if is_right { (after_ms, before_ms) } else { (before_ms, after_ms) };
                 self.add_to_streams(record.group, side, probe, reach)
@@ -199,7 +196,7 @@ impl Joiner<'_> {
     fn continue_fan_out(&mut self, fan_out: &FanOut) {
         let backlog = self.open("", BACKLOG_GROUP);
         let slot = self.open("", &fan_out.group);
-        let row = self.store.group(backlog).get(Bounds::ENDLESS).and_then(|part| part.accumulator.clone());
+        let row = self.store.load_part(backlog, Bounds::ENDLESS).and_then(|part| part.accumulator.clone());
         let probe = Probe { row: row.as_deref(), time: fan_out.time, record: None };
         if !self.give_pairs(slot, fan_out.from..fan_out.before, probe) {
             self.store.remove(backlog, Bounds::ENDLESS);
@@ -208,12 +205,18 @@ impl Joiner<'_> {
 
     /// Returns whether partners are left, and notes them in the progress.
     fn give_pairs(&mut self, slot: Slot, partners: Range<Bounds>, probe: Probe<'_>) -> bool {
-        let rest = match self.shape() {
-            Some(JoinShape::ForeignKey { .. }) => self.pair_with_referrers(slot, partners.clone(), probe),
-            _ => self.pair_with_records(slot, partners.clone(), probe),
-        };
+        let mut unread = partners.clone();
+        let mut rest = None;
+        while rest.is_none() && !unread.is_empty() {
+            let page = self.store.load_page(slot, unread.clone());
+            unread.start = page.end;
+            rest = match self.shape() {
+                Some(JoinShape::ForeignKey { .. }) => self.pair_with_referrers(slot, page, probe),
+                _ => self.pair_with_records(slot, page, probe),
+            };
+        }
         self.progress.fan_out = rest.map(|from| {
-            let group = String::from(&*self.store.group(slot).key);
+            let group = String::from(&**self.store.key(slot));
             Box::new(FanOut { group, from, before: partners.end, time: probe.time })
         });
         rest.is_some()
@@ -249,9 +252,7 @@ impl<'a> Joiner<'a> {
             (*range, count) = ((start, self.name.len()), count + 1);
         }
         let slots = self.store.find_ahead(ranges[..count].iter().map(|(start, end)| &self.name[*start..*end]));
-        for part in slots.into_iter().filter_map(|slot| self.store.group(slot?).parts.last()) {
-            black_box(part.accumulator.as_deref().map(|row| (row.first().copied(), row.last().copied())));
-        }
+        slots.into_iter().flatten().for_each(|slot| self.store.prefetch_accumulator(slot));
     }
 
     /// The tags and keys of the groups that the next records name.

@@ -143,8 +143,7 @@ impl KeyedRun<'_> {
     fn add_waiting_records(&mut self, wave: &mut Wave<'_>, due: &[(Bounds, Slot)]) {
         self.progress.close_from(due[0].0);
         for &(bounds, bundle) in due.iter().filter(|(bounds, _)| bounds.is_waiting_record()) {
-            let record =
-                waiting::read(self.store.group(bundle).get(bounds).expect("the index has only parts that exist"));
+            let record = waiting::read(self.store.part(bundle, bounds).expect("the index has only parts that exist"));
             let slot = self.store.open(&record.group, iter::empty());
             wave.add_due_record(self.store, slot, DueRecord { record, bundle, bounds });
             if wave.is_full() {
@@ -172,7 +171,7 @@ impl KeyedRun<'_> {
 
     /// Lets a part end at its timer. False if it does so already.
     fn move_to_timer(&mut self, slot: Slot, stored: Bounds) -> bool {
-        let part = self.store.group(slot).get(stored).expect("the index has only parts that exist");
+        let part = self.store.part(slot, stored).expect("the index has only parts that exist");
         let Some(end) = part.timer().map(|timer| TIMER_BASE + timer).filter(|end| *end > stored.end) else {
             return false;
         };

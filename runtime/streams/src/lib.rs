@@ -8,7 +8,7 @@
 //! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
 //!   In a join or a table, it is one stored row. For a stateful module, it is the state and the timer of a key,
 //!   or a record that waits to be sorted.
-//! - A *group* is one key with its parts. An *evicted* group is only in the [`StateFile`], and not in memory.
+//! - A *group* is one key with its parts. An *evicted* part is only in the [`StateFile`], and not in memory.
 //! - *Entries* are values that the aggregator keeps beside a part's accumulator, ordered by their keys.
 //! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
 //!
@@ -18,6 +18,7 @@
 mod calls;
 mod change_log;
 mod clock;
+mod day_clock;
 mod file;
 mod inline;
 mod joiner;
@@ -31,6 +32,7 @@ mod query;
 mod sequencer;
 mod state;
 mod store;
+mod table_history;
 mod text;
 mod types;
 
@@ -40,14 +42,16 @@ pub use clock::{
     ClockTime, DELAY_STEP, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundBounds, RoundClock,
     RoundOrder, RoundStep, SourceEnd, SourceSelection, StageClock, TaskClock, Unread,
 };
+pub use day_clock::REAL_TIME_GRACE_MAX;
 pub use file::{FileError, FileWriter, StateFile};
 pub use inline::GroupKey;
 pub use operator::{MigrationCursor, Operator};
 pub use options::{JoinKind, JoinOptions, JoinShape, OperatorOptions};
 pub use pairs::{Pair, Pairs};
 pub use query::{Recomputation, Search, StateEntry, StateQuery};
-pub use text::{group_key, sink_records};
+pub use table_history::LostVersions;
+pub use text::{ONE_GROUP, group_key, sink_records};
 pub use types::{
-    Calls, Emission, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, RecordPlace, Role, Row, SkipCause,
+    Calls, Emission, Emit, Grace, KeyedRecord, LateRecord, Outcome, ProcessError, RecordPlace, Role, Row, SkipCause,
     TIME_MS_MAX, WaitingRecord, WindowOptions, Windows,
 };

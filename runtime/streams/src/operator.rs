@@ -1,13 +1,15 @@
-//! The operator of one task: batches and idle time. Not here: commits and restore (`commits`), and queries (`query`).
+//! The operator of one task, and its batches. Not here: stream time without records (`time`), commits and restore
+//! (`commits`), and queries (`query`).
 
 mod checkpoints;
 mod commits;
 mod migration;
+mod owed_rows;
+mod time;
 
 use std::collections::BTreeMap;
 
 use levada_extension::{Aggregator, EntryAggregator, ModuleCallError};
-use levada_model::Timestamp;
 use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
 
 use crate::calls::{BatchSize, EntryCalls};
@@ -18,13 +20,15 @@ use crate::options::{Machine, OperatorOptions};
 use crate::plan::{Plan, PlanRows};
 use crate::planner::{DeferredFolds, Planner, SinkChanges};
 use crate::sequencer::{Run, Sequencer};
-use crate::state::{Arrival, Phase, Progress};
+use crate::state::{Phase, Progress};
 use crate::store::{KeyQueue, Store};
+use crate::table_history::LostVersions;
 use crate::types::{
     Calls, Emit, KeyedRecord, Outcome, ProcessError, Role, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows,
 };
 
 pub use migration::MigrationCursor;
+use owed_rows::OwedRows;
 
 /// A time after the end of each part that ends. A record of a join ends at most one length after its time.
 const AFTER_ALL_ENDS: i64 = 2 * TIME_MS_MAX + 1;
@@ -46,6 +50,9 @@ pub struct Operator {
     progress: Progress,
     before_run: Progress,
     closing: Option<Box<KeyQueue>>,
+    owed: OwedRows,
+    /// Whether idle time has moved stream time so far that a restart must not lose it.
+    has_idle_progress: bool,
     skips_exceptions: bool,
     /// The records of the running call of [`process`](Self::process) that are left out, by their indexes.
     exceptions: BTreeMap<usize, ModuleCallError>,
@@ -54,7 +61,6 @@ pub struct Operator {
     log: ChangeLog,
 }
 
-/// Records and time.
 impl Operator {
     /// An operator without state. `merges` says whether the aggregator [can merge](crate::supports_merge). Then hopping
     /// windows with final rows share panes. Session windows always need this.
@@ -100,6 +106,8 @@ impl Operator {
             before_run: progress.clone(),
             progress,
             closing: None,
+            owed: OwedRows::default(),
+            has_idle_progress: false,
             skips_exceptions: false,
             exceptions: BTreeMap::new(),
             steps: BatchSize::default(),
@@ -151,6 +159,7 @@ impl Operator {
     /// If the operator is stateful, and the aggregator is no stateful module.
     pub fn process(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
         let outcome = match self.kind.machine() {
+            Machine::Planner if self.owes_rows() => self.give_owed_rows(calls),
             Machine::Planner => self.run_until_cause(calls, records, Self::run_plan),
             Machine::Sequencer => self.run_until_cause(calls, records, Self::run_ordered),
             Machine::Keyed => self.run_keyed(calls, records),
@@ -225,6 +234,7 @@ impl Operator {
     pub fn undo(&mut self) {
         self.store.undo_run();
         self.progress.clone_from(&self.before_run);
+        self.owed.undo();
         self.closing = None;
     }
 
@@ -234,88 +244,15 @@ impl Operator {
         self.progress.has_backlog()
     }
 
-    /// Returns the stream time, or `None` before the first record.
-    pub fn stream_time(&self) -> Option<Timestamp> {
-        self.progress.stream_time.map(Timestamp)
-    }
-
-    /// Whether [held](KeyedRecord::is_held) records are ahead of stream time.
-    pub fn holds_time(&self) -> bool {
-        self.progress.held_time.is_some()
-    }
-
-    /// Lets the held records advance stream time, up to a limit. This may leave a [backlog](Self::has_backlog). Before
-    /// the next record, a second call changes nothing.
-    pub fn release_time(&mut self, limit: Timestamp) {
-        let Some(held) = self.progress.held_time else { return };
-        let time = held.min(limit.0);
-        self.progress.advance(time, &self.options, &self.store);
-        if let Some(last) = &mut self.progress.last_record {
-            last.stream_time = last.stream_time.max(time);
-        }
-    }
-
-    /// Moves stream time to a time that the records of all tasks have reached. For idle time, this counts as a record
-    /// at `now`.
-    pub fn share_time(&mut self, time: Timestamp, now: Timestamp) {
-        let stream_time = self.progress.advance(time.0.min(TIME_MS_MAX), &self.options, &self.store);
-        self.progress.last_record = Some(Arrival { stream_time, wall_time: now.0 });
-    }
-
-    /// Forgets the times that are still held. Only later records advance stream time beyond the releases so far.
-    pub fn forget_held_time(&mut self) {
-        self.progress.held_time = None;
-    }
-
-    /// No final row and no outer row that still waits for stream time has an earlier time than this. None without such
-    /// rows.
-    pub fn pending_from(&self) -> Option<Timestamp> {
-        if self.options.emit != Emit::Final || !self.kind.has_ends() {
-            return None;
-        }
-        let end = self.progress.next_end(i64::MAX, &self.options, &self.store)?;
-        Some(Timestamp((end - self.kind.part_length()).max(0)))
-    }
-
-    /// The wall-clock time at which the last record was processed.
-    pub fn last_record_at(&self) -> Option<Timestamp> {
-        self.progress.last_record.map(|last| Timestamp(last.wall_time))
-    }
-
-    /// Lets stream time follow the wall clock since the last record. This may leave a [backlog](Self::has_backlog).
-    pub fn advance_idle(&mut self, now: Timestamp) {
-        if let Some(last) = self.progress.last_record {
-            let time = last.stream_time.saturating_add(now.0.saturating_sub(last.wall_time));
-            self.advance_to(Timestamp(time));
-        }
-    }
-
-    /// Moves stream time forward without a record. This may leave a [backlog](Self::has_backlog).
-    pub fn advance_to(&mut self, time: Timestamp) {
-        self.progress.advance(time.0.min(TIME_MS_MAX), &self.options, &self.store);
-    }
-
-    /// The stream time at which the next window closes, the next timer fires, or the next key in memory expires. It may
-    /// be too early.
-    pub fn next_close(&self) -> Option<Timestamp> {
-        let mut end = self.progress.next_end(i64::MAX, &self.options, &self.store);
-        if let Windows::Timers { ttl_ms: Some(_) } = self.options.windows {
-            let first = self.store.ending_from(self.progress.gone_before).next();
-            let expiry = first.map(|(bounds, _)| bounds.end + self.options.retention());
-            end = end.into_iter().chain(expiry).min();
-        }
-        Some(end? + self.options.close_delay()).filter(|time| *time <= TIME_MS_MAX).map(Timestamp)
-    }
-
-    /// The wall-clock time at which [`advance_idle`](Self::advance_idle) closes the next window.
-    pub fn next_idle_close(&self) -> Option<Timestamp> {
-        let last = self.progress.last_record?;
-        Some(Timestamp(last.wall_time.saturating_add(self.next_close()?.0 - last.stream_time)))
+    /// Tells the join of a stream and a table which versions it cannot read any more. Call it before the table's rows.
+    pub fn note_lost_versions(&mut self, lost: LostVersions) {
+        self.progress.history.note_lost(lost);
     }
 
     fn begin_run(&mut self) {
         self.store.begin_run();
         self.before_run.clone_from(&self.progress);
+        self.owed.begin_run();
     }
 
     fn check_file(&self) -> Result<(), ProcessError> {
@@ -455,6 +392,10 @@ impl Operator {
             self.store.apply(&plan);
             if let Some(aggregator) = entry_aggregator {
                 self.store.apply_sets(aggregator);
+            }
+            self.note_unwritten_rows(&rows, &errors);
+            if let Some((sink, empty)) = sink.as_mut().zip(self.owed.empty_row.as_ref()) {
+                sink.fill_emptied(&mut rows, empty);
             }
             sink.iter_mut().for_each(|sink| errors.keys().rev().for_each(|index| sink.remove_row(*index)));
             let mut failed: Vec<_> =

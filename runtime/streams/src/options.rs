@@ -2,7 +2,7 @@
 
 use levada_model::Timestamp;
 
-use crate::types::{Emit, KeyedRecord, Role, SkipCause, TIMER_BASE, WindowOptions, Windows};
+use crate::types::{Emit, Grace, KeyedRecord, Role, SkipCause, TIMER_BASE, WindowOptions, Windows};
 
 /// The highest [store](OperatorOptions::store).
 pub(crate) const STORE_MAX: u16 = 4;
@@ -62,8 +62,8 @@ pub enum JoinShape {
     /// A record of the left stream gets the row of the right table that was valid at its time. The kind is inner or
     /// left.
     StreamTable {
-        /// The stream time for which a replaced row is kept.
-        history_ms: i64,
+        /// How long a replaced row is kept.
+        history: Grace,
     },
     /// A left record at the time `t` matches the right records in `[t − before, t + after]`.
     Streams {
@@ -178,25 +178,28 @@ impl OperatorOptions {
     pub(crate) fn windows(&self) -> WindowOptions {
         // A window closes when stream time reaches its end plus grace. A row stays until stream time has passed that
         // time.
-        let (grace_ms, emit) = match *self {
+        let (grace, emit) = match *self {
             Self::Windows(options) | Self::Query(options) => return options,
             Self::Stateful { grace_ms, ttl_ms, is_sorted } => {
                 return WindowOptions {
                     windows: Windows::Timers { ttl_ms },
-                    grace_ms: grace_ms + i64::from(is_sorted),
+                    grace: Grace::EventTime(grace_ms + i64::from(is_sorted)),
                     emit: Emit::Final,
                     offset_ms: 0,
                 };
             }
-            Self::Join(JoinOptions { shape: JoinShape::StreamTable { history_ms }, .. }) => {
-                (history_ms + 1, Emit::Changes)
-            }
+            Self::Join(JoinOptions { shape: JoinShape::StreamTable { history }, .. }) => match history {
+                Grace::EventTime(ms) => (Grace::EventTime(ms + 1), Emit::Changes),
+                Grace::RealTime => (Grace::RealTime, Emit::Changes),
+            },
             Self::Join(JoinOptions { shape: JoinShape::Streams { grace_ms, .. }, kind }) => {
-                (grace_ms + 1, if kind == JoinKind::Inner { Emit::Changes } else { Emit::Final })
+                (Grace::EventTime(grace_ms + 1), if kind == JoinKind::Inner { Emit::Changes } else { Emit::Final })
             }
-            Self::Over { grace_ms, waits_for_peers } => (grace_ms + i64::from(waits_for_peers), Emit::Final),
-            Self::Subtracting | Self::Rank | Self::Join(_) | Self::Table { .. } => (0, Emit::Changes),
+            Self::Over { grace_ms, waits_for_peers } => {
+                (Grace::EventTime(grace_ms + i64::from(waits_for_peers)), Emit::Final)
+            }
+            Self::Subtracting | Self::Rank | Self::Join(_) | Self::Table { .. } => (Grace::EventTime(0), Emit::Changes),
         };
-        WindowOptions { windows: Windows::None, grace_ms, emit, offset_ms: 0 }
+        WindowOptions { windows: Windows::None, grace, emit, offset_ms: 0 }
     }
 }

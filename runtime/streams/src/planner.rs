@@ -169,12 +169,12 @@ impl Planner<'_> {
     /// The old row of the same change has left it to the new row to give the value of the group.
     fn leave_out(&mut self, input: Input, row: &[u8]) {
         self.store.add_failed_row(input.slot, row);
-        let group = self.store.group(input.slot);
+        self.store.load(input.slot, Bounds::ENDLESS.alone());
         if self.options.emit == Emit::Changes
-            && let Some(part) = group.get(Bounds::ENDLESS)
+            && let Some(part) = self.store.part(input.slot, Bounds::ENDLESS)
         {
             let source = part.handle(&mut self.plan);
-            self.plan.add_row(&group.key, None, part.origin.newest.max(input.time), source);
+            self.plan.add_row(self.store.key(input.slot), None, part.origin.newest.max(input.time), source);
             let sink = self.sink.as_mut().expect("an aggregate that subtracts has it");
             sink.add_row(input.slot, part);
             if part.row_count == 0 {
@@ -185,7 +185,7 @@ impl Planner<'_> {
 
     /// A group that becomes empty loses its accumulator at once. Its part stays while it has a row in the sink.
     fn subtract(&mut self, input: Input, gives_row: bool) {
-        if self.store.group(input.slot).get(Bounds::ENDLESS).is_none() {
+        if self.store.load_part(input.slot, Bounds::ENDLESS).is_none() {
             self.outcome.skipped += 1;
             return;
         }
@@ -238,9 +238,8 @@ impl Planner<'_> {
     }
 
     fn add_row(&mut self, slot: Slot, bounds: Bounds) {
-        let group = self.store.group(slot);
-        if let Some(part) = group.get(bounds).filter(|part| part.has_row()) {
-            part.add_row(&mut self.plan, &group.key);
+        if let Some(part) = self.store.part(slot, bounds).filter(|part| part.has_row()) {
+            part.add_row(&mut self.plan, self.store.key(slot));
             self.sink.iter_mut().for_each(|sink| sink.add_row(slot, part));
         }
     }
@@ -269,9 +268,10 @@ impl Planner<'_> {
         if let Some(hops) = self.progress.panes(&self.options) {
             // The window is stored for queries, because its panes may get more records for later windows.
             bounds = hops.first_ending_from(end);
-            let group = self.store.group(slot);
-            let panes = group.ending_in(bounds.start + 1..bounds.end + 1).filter(|part| !part.is_window);
-            let window = GroupPart::merge(&mut self.plan, &group.key, bounds, panes);
+            let range = Bounds::ending_in(bounds.start + 1..bounds.end + 1);
+            self.store.load(slot, range.clone());
+            let panes = self.store.parts(slot, range).filter(|part| !part.is_window);
+            let window = GroupPart::merge(&mut self.plan, self.store.key(slot), bounds, panes);
             self.store.insert(slot, window);
         }
         match &mut self.deferred {

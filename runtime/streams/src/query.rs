@@ -1,7 +1,7 @@
 //! Queries of the committed state, and the computation of one window from its records.
 
 use std::cmp::Reverse;
-use std::ops::ControlFlow::{Break, Continue};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use crate::inline::GroupKey;
 use crate::operator::Operator;
 use crate::options::{Machine, OperatorOptions};
 use crate::plan::{Plan, PlanRows};
-use crate::store::{Bounds, Group, GroupPart, ScanPlace, Slot};
+use crate::store::{Bounds, GroupPart, Leave, ScanPlace, Values};
 use crate::types::{Calls, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
 
-/// The groups and windows of one step of a search: a few milliseconds.
+/// The parts and windows of one step of a search: a few milliseconds.
 const STEP_ITEMS_MAX: usize = 20_000;
 /// The number of windows that may fail in one plan before the search fails. Finding each one takes several calls.
 const FAILED_WINDOWS_MAX: usize = 16;
@@ -89,13 +89,13 @@ pub struct Search {
 /// What one step of a search has found.
 #[derive(Default)]
 struct SearchMatches {
-    /// The key and the committed parts of each group with such windows.
-    groups: Vec<(GroupKey, Vec<GroupPart>)>,
-    /// The windows that can be in the result, each with the index of its group.
-    windows: Vec<(usize, Bounds)>,
+    /// The number of parts that it has visited.
+    visited: usize,
+    /// The windows that can be in the result, each with its part unless it consists of panes.
+    windows: Vec<(GroupKey, Bounds, Option<GroupPart>)>,
     /// The keys of a stateful module, which has no windows.
     keys: Vec<StateEntry>,
-    /// The size of the accumulators that were read from the file, or copied.
+    /// The size of the accumulators that it has found.
     read_bytes: usize,
 }
 
@@ -166,23 +166,19 @@ impl Search {
         }
         let mut found = SearchMatches::default();
         let cursor = match &self.query.key {
-            Some(key) => {
-                if self.needs_key(key) {
-                    operator.store.visit(key, |group, slot| self.select(operator, group, slot, &mut found));
-                }
-                ScanPlace::End
-            }
+            Some(key) => self.scan_key(operator, key.as_str().into(), &mut found),
             None => self.scan(operator, &mut found),
         };
         operator.store.check_file()?;
         if !self.query.largest_first {
-            found.windows.sort_unstable_by_key(|(group, bounds)| (&found.groups[*group].0, bounds.window()));
+            found.windows.sort_by(|one, other| (&one.0, one.1.window()).cmp(&(&other.0, other.1.window())));
+            found.windows.dedup_by(|one, other| (&one.0, one.1) == (&other.0, other.1));
             found.windows.truncate(self.query.limit);
         }
         self.entries.append(&mut found.keys);
-        self.evaluate(operator, calls, &found)?;
+        self.evaluate(operator, calls, found.windows)?;
         self.cursor = match cursor {
-            ScanPlace::File(key) if !self.needs_key(&key) => ScanPlace::End,
+            ScanPlace::File(key, _) if !self.needs_key(&key) => ScanPlace::End,
             cursor => cursor,
         };
         Ok(matches!(self.cursor, ScanPlace::End))
@@ -199,49 +195,59 @@ impl Search {
         self.query.matches_key(key) && (!is_full || self.entries.last().is_some_and(|last| *last.key >= *key))
     }
 
+    /// Whether a window can be in the result.
+    fn needs_window(&self, key: &str, bounds: Bounds, open_from: i64) -> bool {
+        let is_full = !self.query.largest_first && self.is_full;
+        self.query.matches_window(key, bounds, open_from)
+            && (!is_full || self.entries.last().is_some_and(|last| (&*last.key, last.window) > (key, bounds.window())))
+    }
+
     /// Selects windows of the next groups, and returns where the next step begins.
     fn scan(&self, operator: &Operator, found: &mut SearchMatches) -> ScanPlace {
         // In the order of keys, the groups after an unneeded one are not needed either.
-        let is_ordered = matches!(self.cursor, ScanPlace::File(_));
+        let is_ordered = matches!(self.cursor, ScanPlace::File(..));
         let windows_max = if is_ordered && !self.query.largest_first { self.query.limit.max(1) } else { usize::MAX };
-        let mut visited = 0;
-        operator.store.scan(&self.cursor, self.query.first_key(), |group, slot| {
-            let is_needed = self.needs_key(&group.key);
-            let is_full = visited + found.windows.len() >= STEP_ITEMS_MAX
-                || found.windows.len() + found.keys.len() >= windows_max
-                || found.read_bytes >= WINDOW_PLAN_BYTES_MAX;
-            if is_full || (is_ordered && !is_needed) {
-                return Break(());
+        operator.store.scan(&self.cursor, self.query.first_key(), Values::Committed, &mut |key, part| {
+            found.take_room(windows_max)?;
+            if !self.needs_key(key) {
+                return Break(if is_ordered { Leave::Scan } else { Leave::Group });
             }
-            visited += 1;
-            if is_needed {
-                self.select(operator, group, slot, found);
-            }
+            self.select(operator, key, part, found);
             Continue(())
         })
     }
 
-    /// Adds the windows of a group that can be in the result. Only a group in memory has a slot.
-    fn select(&self, operator: &Operator, group: &Group, slot: Option<Slot>, found: &mut SearchMatches) {
-        let parts = slot.map_or_else(|| group.parts.iter().collect(), |slot| operator.store.committed_parts(slot));
-        if matches!(operator.kind, OperatorOptions::Stateful { .. }) {
-            return parts.into_iter().for_each(|part| self.select_key(operator, &group.key, part, found));
+    /// Like [`scan`](Self::scan), for the only key of the query.
+    fn scan_key(&self, operator: &Operator, key: GroupKey, found: &mut SearchMatches) -> ScanPlace {
+        if !self.needs_key(&key) {
+            return ScanPlace::End;
         }
-        if slot.is_none() {
-            found.read_bytes += parts.iter().map(|part| part.size()).sum::<usize>();
-        }
+        let from = if let ScanPlace::File(_, from) = self.cursor { from } else { Bounds::MIN };
+        let left = operator.store.visit_group(&key, from..Bounds::MAX, Values::Committed, &mut |part| {
+            found.take_room(usize::MAX)?;
+            self.select(operator, &key, part, found);
+            Continue(())
+        });
+        left.break_value().map_or(ScanPlace::End, |(_, next)| ScanPlace::File(key, next))
+    }
+
+    /// Adds the windows of a part that can be in the result.
+    fn select(&self, operator: &Operator, key: &GroupKey, part: &GroupPart, found: &mut SearchMatches) {
         let progress = &operator.committed;
-        let mut windows: Vec<_> = parts.iter().filter(|part| part.has_row()).map(|part| part.bounds).collect();
-        if let Some(hops) = progress.panes(&operator.options) {
-            for pane in parts.iter().filter(|part| !part.is_window) {
-                let end_from = windows.last().map_or(0, |last| last.end + 1).max(progress.emitted_before);
-                windows.extend(hops.windows(end_from.max(pane.bounds.end), pane.bounds.start));
-            }
-        }
-        windows.retain(|bounds| self.query.matches_window(&group.key, *bounds, progress.open_from));
-        if !windows.is_empty() {
-            found.windows.extend(windows.into_iter().map(|bounds| (found.groups.len(), bounds)));
-            found.groups.push((group.key.clone(), parts.into_iter().cloned().collect()));
+        if matches!(operator.kind, OperatorOptions::Stateful { .. }) {
+            self.select_key(operator, key, part, found);
+        } else if part.has_row() && self.needs_window(key, part.bounds, progress.open_from) {
+            found.read_bytes += part.size();
+            found.windows.push((key.clone(), part.bounds, Some(part.clone())));
+        } else if let Some(hops) = progress.panes(&operator.options)
+            && !part.is_window
+            && !part.bounds.is_endless()
+        {
+            let last = found.windows.last().filter(|(last_key, ..)| last_key == key);
+            let end_from = last.map_or(0, |(_, last, _)| last.end + 1).max(progress.emitted_before);
+            let windows = hops.windows(end_from.max(part.bounds.end), part.bounds.start);
+            let needed = windows.filter(|bounds| self.needs_window(key, *bounds, progress.open_from));
+            found.windows.extend(needed.map(|bounds| (key.clone(), bounds, None)));
         }
     }
 
@@ -268,27 +274,17 @@ impl Search {
         &mut self,
         operator: &Operator,
         calls: Calls<'_>,
-        found: &SearchMatches,
+        windows: Vec<(GroupKey, Bounds, Option<GroupPart>)>,
     ) -> Result<(), ModuleCallError> {
         let mut plan = Plan::default();
         let mut planned = Vec::new();
-        for of_group in found.windows.chunk_by(|one, next| one.0 == next.0) {
-            let (key, parts) = &found.groups[of_group[0].0];
-            for (_, bounds) in of_group {
-                let window = match parts.binary_search_by_key(bounds, |part| part.bounds) {
-                    Ok(index) => parts[index].clone(),
-                    Err(_) => GroupPart::merge(
-                        &mut plan,
-                        key,
-                        *bounds,
-                        parts.iter().filter(|pane| bounds.contains(pane.bounds)),
-                    ),
-                };
-                window.add_row(&mut plan, key);
-                planned.push(window);
-                if plan.is_full(WINDOW_PLAN_ROWS_MAX) {
-                    self.add_entries(operator, calls, std::mem::take(&mut plan), std::mem::take(&mut planned))?;
-                }
+        for (key, bounds, part) in windows {
+            let window = part.unwrap_or_else(|| window_of_panes(operator, &mut plan, &key, bounds));
+            operator.store.check_file()?;
+            window.add_row(&mut plan, &key);
+            planned.push(window);
+            if plan.is_full(WINDOW_PLAN_ROWS_MAX) {
+                self.add_entries(operator, calls, std::mem::take(&mut plan), std::mem::take(&mut planned))?;
             }
         }
         self.add_entries(operator, calls, plan, planned)
@@ -323,6 +319,17 @@ impl Search {
     }
 }
 
+impl SearchMatches {
+    /// Counts a part, unless the step must end before it.
+    fn take_room(&mut self, windows_max: usize) -> ControlFlow<Leave> {
+        let is_full = self.visited + self.windows.len() >= STEP_ITEMS_MAX
+            || self.windows.len() + self.keys.len() >= windows_max
+            || self.read_bytes >= WINDOW_PLAN_BYTES_MAX;
+        self.visited += 1;
+        if is_full { Break(Leave::Scan) } else { Continue(()) }
+    }
+}
+
 impl Recomputation {
     /// Begins to compute an entry of an operator with these options and this [`needs_merge`](Operator::needs_merge).
     pub fn new(options: WindowOptions, needs_merge: bool, entry: &StateEntry) -> Self {
@@ -336,7 +343,7 @@ impl Recomputation {
         Self {
             options,
             key: GroupKey::from(&*entry.key),
-            bounds: entry.window.map_or(Bounds::ENDLESS, |window| Bounds { start: window.start.0, end: window.end.0 }),
+            bounds: Bounds::of_window(entry.window),
             operator: Operator::bounded(kind, true),
         }
     }
@@ -383,14 +390,30 @@ impl Recomputation {
     /// If the aggregator fails.
     pub fn value(&self, calls: Calls<'_>) -> Result<Option<Bytes>, ModuleCallError> {
         let mut plan = Plan::default();
-        let parts = self.operator.store.groups_from(0).flat_map(|(_, group)| group.parts.iter());
-        let mut parts: Vec<_> = parts.collect();
+        let store = &self.operator.store;
+        let mut parts: Vec<_> = store.slots_from(0).flat_map(|slot| store.parts(slot, Bounds::ALL)).collect();
         // Hopping windows with entries have no panes.
         if let Some(whole) = parts.iter().find(|part| part.is_window && part.bounds == self.bounds) {
             parts = vec![whole];
         }
         GroupPart::merge(&mut plan, &self.key, self.bounds, parts.into_iter()).add_row(&mut plan, &self.key);
         Ok(plan.execute(calls, None, &[], 0)?.rows.pop().and_then(|row| row.value))
+    }
+}
+
+/// Plans the merge of a window's committed panes. A window that has closed is stored as a whole.
+fn window_of_panes(operator: &Operator, plan: &mut Plan, key: &GroupKey, bounds: Bounds) -> GroupPart {
+    let mut parts = Vec::new();
+    let range = Bounds::ending_in(bounds.start + 1..bounds.end + 1);
+    _ = operator.store.visit_group(key, range, Values::Committed, &mut |part| {
+        if bounds.contains(part.bounds) {
+            parts.push(part.clone());
+        }
+        Continue(())
+    });
+    match parts.iter().find(|part| part.bounds == bounds) {
+        Some(whole) => whole.clone(),
+        None => GroupPart::merge(plan, key, bounds, parts.iter()),
     }
 }
 

@@ -74,7 +74,7 @@ impl Sequencer<'_> {
         let (slot, parts) = self.take_closing().unwrap_or_default();
         for part in parts {
             let row = Row {
-                key: self.store.group(slot).key.clone(),
+                key: self.store.key(slot).clone(),
                 window: None,
                 timestamp: Timestamp(part.bounds.end),
                 value: None,
@@ -151,7 +151,7 @@ impl Sequencer<'_> {
     fn add_in_time(&mut self, record: &KeyedRecord<'_>, waits_for_peers: bool) -> Result<(), ModuleCallError> {
         let Some((slot, change)) = self.open(record) else { return Ok(()) };
         let time = record.time.0;
-        let last = self.store.group(slot).get(Bounds::ENDLESS).map(|state| state.origin.newest);
+        let last = self.store.load_part(slot, Bounds::ENDLESS).map(|state| state.origin.newest);
         if time >= self.progress.open_from {
             let bounds = Bounds { start: self.progress.next_sequence(), end: time };
             let origin = Origin { newest: time, first: record.offset, last: record.offset, ..Origin::NONE };
@@ -193,17 +193,17 @@ impl Sequencer<'_> {
             self.store.find_saved_end(self.progress.open_from);
             return None;
         };
-        let peers = self.store.group(slot).parts.range(Bounds::ending_in(first.end..first.end + 1));
-        let parts: Vec<_> = peers.cloned().collect();
+        let peers = Bounds::ending_in(first.end..first.end + 1);
+        self.store.load(slot, peers.clone());
+        let parts: Vec<_> = self.store.parts(slot, peers).cloned().collect();
         parts.iter().for_each(|part| self.store.remove(slot, part.bounds));
         (self.progress.emitted_before, self.progress.emitted_sequence) = (first.end, first.start + 1);
         Some((slot, parts))
     }
 
     fn apply(&mut self, slot: Slot, changes: &[RowChange<'_>]) -> Result<(), ModuleCallError> {
-        let group = self.store.group(slot);
-        let key = group.key.clone();
-        let stored = group.get(Bounds::ENDLESS).cloned();
+        let key = self.store.key(slot).clone();
+        let stored = self.store.load_part(slot, Bounds::ENDLESS).cloned();
         let old = stored.as_ref().and_then(|part| part.accumulator.as_deref()).unwrap_or_default();
         let mut state = OrderedState { bytes: old.to_vec(), set: stored.as_ref().and_then(|part| part.entries) };
         let Run { outcome, bytes, .. } = &mut self.run;

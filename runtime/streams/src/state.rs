@@ -2,13 +2,16 @@
 //! Also the arithmetic of hopping windows.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::day_clock::DayClock;
 use crate::store::{Bounds, Slot, Store};
-use crate::types::{Emit, KeyedRecord, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows};
+use crate::table_history::TableHistory;
+use crate::types::{Emit, Grace, KeyedRecord, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows};
 
 /// An operator's progress, committed with the parts. Its times never decrease, or a longer grace would reopen windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +47,13 @@ pub(crate) struct Progress {
     /// For a sorted stateful module: a record before this time may be older than one that the module received unsorted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sorted_from: Option<i64>,
+    #[serde(default, skip_serializing_if = "DayClock::is_unused")]
+    pub(crate) day: DayClock,
+    #[serde(default, skip_serializing_if = "TableHistory::is_whole")]
+    pub(crate) history: TableHistory,
+    /// The number of rows that the aggregator has failed to compute, and that wait for another attempt.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) unwritten_rows: i64,
     /// A bounded operator has no changelog.
     #[serde(skip)]
     pub(crate) phase: Phase,
@@ -109,13 +119,15 @@ impl WindowOptions {
         Some(Timestamp(first_open.end + self.close_delay()))
     }
 
-    /// A window closes when stream time is this far after its end.
+    /// A window closes when stream time is this far after its end. With [`Grace::RealTime`], that is the stream time of
+    /// a day before.
     pub(crate) fn close_delay(&self) -> i64 {
+        let grace_ms = self.grace.event_time_ms();
         match self.windows {
-            Windows::None | Windows::Hopping { .. } => self.grace_ms,
-            Windows::Sliding { .. } => self.grace_ms + 1,
-            Windows::Session { gap_ms } => self.grace_ms + gap_ms + 1,
-            Windows::Timers { .. } => self.grace_ms - TIMER_BASE,
+            Windows::None | Windows::Hopping { .. } => grace_ms,
+            Windows::Sliding { .. } => grace_ms + 1,
+            Windows::Session { gap_ms } => grace_ms + gap_ms + 1,
+            Windows::Timers { .. } => grace_ms - TIMER_BASE,
         }
     }
 
@@ -134,14 +146,33 @@ impl WindowOptions {
 impl Progress {
     /// Moves stream time forward to `time`, and returns it. Windows that close and must give a row become the backlog.
     pub(crate) fn advance(&mut self, time: i64, options: &WindowOptions, store: &Store) -> i64 {
-        let had_backlog = self.has_backlog();
         let stream_time = *self.stream_time.insert(time.max(self.stream_time.unwrap_or(0)));
         self.held_time = self.held_time.filter(|held| *held > stream_time);
-        self.open_from = self.open_from.max(stream_time - options.close_delay() + 1);
+        if options.grace != Grace::RealTime {
+            self.close_before(stream_time - options.close_delay() + 1, options, store);
+        }
+        stream_time
+    }
+
+    /// Counts real time in which the task has run and has caught up. Time without a window to close does not count, so
+    /// that an idle task has nothing to commit.
+    pub(crate) fn pass_real_time(&mut self, time: Duration, options: &WindowOptions, store: &Store) {
+        let Some(stream_time) = self.stream_time else { return };
+        if options.grace == Grace::RealTime
+            && self.open_from <= stream_time - options.close_delay()
+            && let Some(day_before) = self.day.pass(time, stream_time)
+        {
+            self.close_before(day_before - options.close_delay() + 1, options, store);
+        }
+    }
+
+    /// Closes the windows that end before a time.
+    pub(crate) fn close_before(&mut self, end: i64, options: &WindowOptions, store: &Store) {
+        let had_backlog = self.has_backlog();
+        self.open_from = self.open_from.max(end);
         if !had_backlog && (options.emit == Emit::Changes || self.next_end(self.open_from, options, store).is_none()) {
             self.finish_before(self.open_from, options);
         }
-        stream_time
     }
 
     /// Notes the time of a record that the operator has used.
@@ -157,6 +188,9 @@ impl Progress {
         }
         let time = record.advances_to.min(record.time).0;
         let stream_time = if record.is_held { self.hold(time) } else { self.advance(time, options, store) };
+        if record.reaches > record.advances_to {
+            self.hold(record.reaches.0);
+        }
         self.last_record = Some(Arrival { stream_time, wall_time: now.0 });
     }
 
@@ -223,7 +257,7 @@ impl Progress {
     /// Takes the next group that must give its current rows. After the last one, the operator runs.
     pub(crate) fn next_listed(&mut self, store: &Store) -> Option<Slot> {
         let Phase::Listing(first) = self.phase else { return None };
-        let slot = store.groups_from(first).next().map(|(slot, _)| slot);
+        let slot = store.slots_from(first).next();
         self.phase = slot.map_or(Phase::Running, |slot| Phase::Listing(slot + 1));
         slot
     }

@@ -10,7 +10,10 @@ mod encoding;
 mod end_index;
 mod entries;
 mod failed_rows;
+mod gaps;
 mod group;
+mod key_queue;
+mod loading;
 mod parts;
 mod saved;
 mod scans;
@@ -18,7 +21,8 @@ mod scans;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::hint::black_box;
-use std::mem;
+use std::ops::Range;
+use std::{iter, mem};
 
 use hashbrown::HashTable;
 use levada_extension::EntryAggregator;
@@ -29,16 +33,17 @@ use crate::plan::{Handle, Plan};
 use cache::{Cache, Standing};
 use end_index::EndIndex;
 use entries::EntryLayers;
-use parts::PartPosition;
+use group::Group;
+use parts::{PartPosition, Parts};
 use saved::Saved;
 
 pub(crate) use encoding::{
     Change, SetChange, changes_in, flag, is_set_change, put_change, put_set_change, put_sized, take_change,
     take_set_change, take_sized,
 };
-pub(crate) use group::{Bounds, Group, GroupPart, Origin};
-pub(crate) use parts::Parts;
-pub(crate) use scans::{KeyQueue, ScanPlace, Selection};
+pub(crate) use group::{Bounds, GroupPart, Origin};
+pub(crate) use key_queue::{KeyQueue, Selection};
+pub(crate) use scans::{Leave, ScanPlace, Values};
 
 /// The memory of a group without its key: in the slab and the hash table, and the allocator's share.
 const GROUP_BYTES: usize = 120;
@@ -82,7 +87,7 @@ pub(crate) struct Store {
     last_edited: PartPosition,
 }
 
-/// Methods that read the store.
+/// Methods that read the memory. A range of a group must be [loaded](Self::load) before it is read.
 impl Store {
     /// A group in memory.
     pub(crate) fn find(&self, key: &str) -> Option<Slot> {
@@ -109,13 +114,44 @@ impl Store {
         slots
     }
 
-    pub(crate) fn group(&self, slot: Slot) -> &Group {
-        &self.groups[slot]
+    /// Brings the newest accumulator of a group into the CPU's cache.
+    pub(crate) fn prefetch_accumulator(&self, slot: Slot) {
+        let accumulator = self.groups[slot].parts.last().and_then(|part| part.accumulator.as_deref());
+        black_box(accumulator.map(|bytes| (bytes.first().copied(), bytes.last().copied())));
     }
 
-    /// The groups in memory, in the order of their slots.
-    pub(crate) fn groups_from(&self, first: Slot) -> impl Iterator<Item = (Slot, &Group)> {
-        (first..self.groups.capacity()).filter_map(|slot| Some((slot, self.groups.get(slot)?)))
+    pub(crate) fn key(&self, slot: Slot) -> &GroupKey {
+        &self.groups[slot].key
+    }
+
+    #[inline]
+    pub(crate) fn part(&self, slot: Slot, bounds: Bounds) -> Option<&GroupPart> {
+        debug_assert!(self.is_loaded(slot, &bounds.alone()), "a part is loaded before it is read");
+        let parts = &self.groups[slot].parts;
+        parts.find(bounds).ok().map(|position| &parts[position])
+    }
+
+    /// The parts of a group in a range, in order.
+    pub(crate) fn parts(&self, slot: Slot, range: Range<Bounds>) -> impl DoubleEndedIterator<Item = &GroupPart> {
+        debug_assert!(self.is_loaded(slot, &range), "a range is loaded before it is read");
+        self.groups[slot].parts.range(range)
+    }
+
+    /// The parts of a group that end in a range of times.
+    pub(crate) fn ending_in(&self, slot: Slot, ends: Range<i64>) -> impl DoubleEndedIterator<Item = &GroupPart> {
+        self.parts(slot, Bounds::ending_in(ends))
+    }
+
+    /// The number of these parts.
+    pub(crate) fn count_ending_in(&self, slot: Slot, ends: Range<i64>) -> usize {
+        let range = Bounds::ending_in(ends);
+        debug_assert!(self.is_loaded(slot, &range), "a range is loaded before it is read");
+        self.groups[slot].parts.count(range)
+    }
+
+    /// The groups in memory, in order.
+    pub(crate) fn slots_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
+        (first..self.groups.capacity()).filter(|slot| self.groups.contains(*slot))
     }
 
     /// The parts in memory that end at or after a time, in order. Endless parts are left out.
@@ -129,13 +165,18 @@ impl Store {
     }
 
     /// The parts of a group in memory at the last commit, in order.
-    pub(crate) fn committed_parts(&self, slot: Slot) -> Vec<&GroupPart> {
-        let unchanged = self.groups[slot].parts.iter().filter(|part| part.run <= self.committed_run);
-        let mut parts: Vec<_> = unchanged.chain(self.old_parts(slot).flatten()).collect();
-        parts.sort_by_key(|part| part.bounds);
-        // A part whose change was undone is in both lists.
-        parts.dedup_by_key(|part| part.bounds);
-        parts
+    fn committed_parts(&self, slot: Slot, range: Range<Bounds>) -> impl Iterator<Item = &GroupPart> {
+        let changed = self.before_commit.range((slot, range.start)..(slot, range.end.max(range.start)));
+        let mut old = changed.filter_map(|(_, part)| part.as_ref()).peekable();
+        let mut unchanged =
+            self.groups[slot].parts.range(range).filter(|part| part.run <= self.committed_run).peekable();
+        iter::from_fn(move || {
+            let next_old = old.peek().map_or(Bounds::MAX, |part| part.bounds);
+            let part = unchanged.next_if(|part| part.bounds <= next_old).or_else(|| old.next())?;
+            // A part whose change was undone is in both lists.
+            old.next_if(|other| other.bounds == part.bounds);
+            Some(part)
+        })
     }
 
     /// The parts that were changed or removed since the last commit, group by group.
@@ -171,7 +212,7 @@ impl Store {
     pub(crate) fn memory_bytes(&self) -> usize {
         let parts = self.part_count * PART_BYTES + self.before_commit.len() * OLD_PART_BYTES;
         let entries = self.entries.uncommitted.memory_bytes() + self.entries.committed.memory_bytes();
-        let groups = self.groups.len() * GROUP_BYTES + self.by_end.memory_bytes();
+        let groups = self.groups.len() * GROUP_BYTES + self.by_end.memory_bytes() + self.cache.gaps.memory_bytes();
         groups + parts + entries + self.content_bytes + self.old_bytes
     }
 
@@ -187,6 +228,10 @@ impl Store {
         self.before_commit.range((slot, Bounds::MIN)..(slot, Bounds::MAX)).map(|(_, part)| part)
     }
 
+    fn is_loaded(&self, slot: Slot, range: &Range<Bounds>) -> bool {
+        self.cache.gaps.first_in(slot, range).is_none()
+    }
+
     fn hash(&self, key: &[u8]) -> u64 {
         let mut hasher = self.hasher.build_hasher();
         hasher.write(key);
@@ -200,7 +245,7 @@ impl Store {
     }
 }
 
-/// Methods that change the store.
+/// Methods that change the store. Each one loads the part that it changes.
 impl Store {
     fn find_or_create(&mut self, key: &str) -> Slot {
         let hash = self.hash(key.as_bytes());
@@ -223,6 +268,7 @@ impl Store {
     /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its
     /// bounds or its stored accumulator.
     pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&GroupKey, &mut GroupPart) {
+        self.load(slot, bounds.alone());
         let position = self.groups[slot].parts.find_after(self.last_edited, bounds).unwrap_or_else(|_| {
             self.insert(slot, GroupPart::empty(bounds));
             self.groups[slot].parts.find(bounds).expect("it was inserted")
@@ -254,7 +300,7 @@ impl Store {
 
     /// The accumulators that the parts of this run wait for.
     pub(crate) fn planned(&self) -> impl Iterator<Item = Handle> {
-        self.before_run.iter().filter_map(|(slot, bounds, _)| self.groups[*slot].get(*bounds)?.planned)
+        self.before_run.iter().filter_map(|(slot, bounds, _)| self.part(*slot, *bounds)?.planned)
     }
 
     /// Stores the accumulators of an executed plan. It copies them, because they share the buffer of their call.
@@ -323,6 +369,7 @@ impl Store {
 
     /// Sets or removes a part of a commit that is restored.
     pub(crate) fn restore_part(&mut self, slot: Slot, bounds: Bounds, part: Option<GroupPart>) {
+        self.load(slot, bounds.alone());
         if part.is_none() {
             self.new_groups.push(slot);
         }
@@ -372,6 +419,7 @@ impl Store {
     }
 
     fn change(&mut self, slot: Slot, bounds: Bounds, part: Option<GroupPart>) -> Option<GroupPart> {
+        self.load(slot, bounds.alone());
         let is_removal = part.is_none();
         let before = self.set(slot, bounds, part);
         self.keep_committed(slot, bounds, before.as_ref());

@@ -5,21 +5,24 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use levada_extension::GroupWindow;
-use levada_model::{Record, json};
+use levada_model::{NULL_KEY, Record, json};
 use serde::Serialize;
 
 use crate::inline::GroupKey;
 use crate::types::Row;
 
+/// The key of the one group of an aggregate without `GROUP BY`.
+pub const ONE_GROUP: &str = "[]";
+
 /// The group key for the JSON values at one or more pointers. One string gives its text, another value its JSON text,
-/// and several values, or none at all, a JSON array. None if a value is missing or null.
-pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
+/// and several values, or none at all, a JSON array. A missing value counts as null, and null alone is [`NULL_KEY`].
+pub fn group_key<'a>(found: &[Option<&'a str>]) -> Cow<'a, str> {
     if let [one] = found {
-        return json::text((*one)?);
+        return one.and_then(json::text).unwrap_or(Cow::Borrowed(NULL_KEY));
     }
     let mut key = String::from("[");
     for json in found {
-        let json = json.filter(|json| *json != "null")?;
+        let json = json.unwrap_or("null");
         if key.len() > 1 {
             key.push(',');
         }
@@ -29,7 +32,7 @@ pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
             _ => key.push_str(json),
         }
     }
-    Some((key + "]").into())
+    (key + "]").into()
 }
 
 /// One record for each row. The value is `{"key","window_start","window_end","value"}`, or null for a tombstone. The
@@ -82,6 +85,9 @@ pub fn sink_records<'a>(
 }
 
 fn put_key(text: &mut Vec<u8>, key: &GroupKey) {
+    if key.as_bytes() == NULL_KEY.as_bytes() {
+        return text.extend_from_slice(b"{\"key\":null");
+    }
     if key.as_bytes().iter().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
         return put_member(text, b"{\"key\":", &**key);
     }

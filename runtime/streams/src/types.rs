@@ -43,6 +43,15 @@ pub enum Windows {
     },
 }
 
+/// How long a window stays open after stream time has passed its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grace {
+    /// Until stream time is this much later: 0 to [`TIME_MS_MAX`] milliseconds.
+    EventTime(i64),
+    /// For 24 to 25 hours of [real time](crate::Operator::pass_real_time).
+    RealTime,
+}
+
 /// When a window gives a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Emit {
@@ -56,8 +65,7 @@ pub enum Emit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowOptions {
     pub windows: Windows,
-    /// How long a window stays open after its end: 0 to [`TIME_MS_MAX`].
-    pub grace_ms: i64,
+    pub grace: Grace,
     /// When a window gives a row.
     pub emit: Emit,
     /// Hopping windows begin this much after the multiples of their advance. It is less than the advance; 0 for other
@@ -75,6 +83,16 @@ pub enum SkipCause {
     /// The record is a tombstone. As in Kafka Streams, only hopping and session windows count these. A stateful module
     /// gets them. In SQL, no stream has them.
     Tombstone,
+}
+
+impl Grace {
+    /// How far stream time must be after the end of a window.
+    pub fn event_time_ms(self) -> i64 {
+        match self {
+            Self::EventTime(ms) => ms,
+            Self::RealTime => 0,
+        }
+    }
 }
 
 impl WindowOptions {
@@ -131,8 +149,11 @@ pub struct KeyedRecord<'a> {
     pub time: Timestamp,
     /// The timestamp that the record has in its source.
     pub stored_at: Timestamp,
-    /// The time to which the record advances stream time: its event time, or less if that is too far ahead.
+    /// The time to which the record advances stream time: its event time, but no later than its arrival.
     pub advances_to: Timestamp,
+    /// The time to which a later [release](crate::Operator::release_time) advances stream time. It is later than
+    /// `advances_to` if the record's arrival is only a guess.
+    pub reaches: Timestamp,
     /// Whether stream time advances only with a later [release](crate::Operator::release_time).
     pub is_held: bool,
     /// The key for the aggregator.
@@ -211,8 +232,8 @@ pub enum Role<'a> {
     Left,
     /// A record of the right side.
     Right,
-    /// A record of the table that a join with a stream reads ahead. It is valid from time 0 if the state has nothing
-    /// for its key. It does not advance stream time.
+    /// A record of a table that 0.4.0 has read ahead and repartitioned. It is valid from time 0 if the state has
+    /// nothing for its key. It does not advance stream time.
     Copy,
     /// A left record whose join key is NULL. It matches nothing, and its pair has the group as its key.
     LeftWithoutKey,
@@ -279,7 +300,8 @@ pub struct Emission {
     pub record: EmittedRecord,
 }
 
-/// A record that closed windows have rejected. In a join of streams, it has still joined the records that were left.
+/// A record that closed windows have rejected, or whose version of a table's row is gone. In a join of streams, it has
+/// still joined the records that were left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LateRecord {
     /// The record's index in the batch.

@@ -14,6 +14,14 @@ export type Payload = null | string | { base64: string };
 
 export type RecordPart = 'key' | 'value';
 
+/** The key of the NULL group, and of a row whose only key column is NULL. No text has this noncharacter. */
+export const NULL_KEY = '\uFFFE';
+
+/** The name of a group where only plain text fits. */
+export function formatGroupKey(key: string): string {
+  return key === NULL_KEY ? 'NULL' : key;
+}
+
 /** The key of a record, decoded if it has a schema. */
 export function keyOf(record: StoredRecord): Payload {
   return record.key ?? bytesOf(record.key_base64);

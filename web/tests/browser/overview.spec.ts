@@ -125,9 +125,9 @@ test('on a phone, the menu leads to every page and to the manual', async ({ page
   await page.getByRole('combobox').fill('sso');
   await expect(page.getByRole('option', { name: /^Security: authentication, SSO/ })).toBeVisible();
   await expect(page.getByRole('option', { name: /^Stream processors/ })).toBeHidden();
-  await page.getByRole('combobox').fill('grace period');
-  await page.getByRole('option', { name: /^Stream time and the grace period/ }).click();
-  const heading = page.getByRole('heading', { name: 'Stream time and the grace period' });
+  await page.getByRole('combobox').fill('stated grace period');
+  await page.getByRole('option', { name: /^A stated grace period/ }).click();
+  const heading = page.getByRole('heading', { name: 'A stated grace period' });
   await expect(heading).toBeInViewport();
   const address = page.url();
   await page.goto('/ui/topics');

@@ -161,6 +161,83 @@ test('a dropped document keeps its fields, and a warning is shown by the dry run
   await expect(page.getByRole('link', { name: 'with a warning' })).toBeVisible();
 });
 
+test('the grace period is empty until final rows require it, and shared time keeps its value', async ({
+  page,
+  broker,
+}) => {
+  const minute = Date.UTC(2026, 0, 1);
+  await broker.produce('pings', [
+    { key: 'a', value: { t: minute + 120_000 } },
+    { value: { t: minute } },
+    { value: { t: minute + 1 } },
+  ]);
+  await page.goto('/ui/processors?new=1&source=pings');
+  const json = page.getByRole('textbox', { name: 'Definition' });
+  const grace = page.getByLabel('Grace');
+  const streamTime = page.getByLabel('Stream time');
+  await page.getByLabel('Name').fill('vans');
+  await page.getByLabel('Event time').fill('/t');
+  await page.getByLabel('Compute').selectOption('count');
+  await page.getByLabel('Kind of window').selectOption('tumbling');
+  await page.getByLabel('Size').fill('1 min');
+  await page.getByLabel('Sink topic').fill('counts');
+  await expect(grace).toHaveValue('');
+  await expect(grace).toHaveAccessibleDescription(/24 h of real time/);
+  await expect(streamTime).toHaveValue('false');
+  await expect(json).not.toContainText('grace_ms');
+  await page.getByRole('button', { name: 'Create processor' }).click();
+  await page.getByRole('option', { name: 'NULL, 2026-01-01 00:00 to 00:01, open: 2' }).click();
+  await expect(page.getByRole('region', { name: 'Explanation' })).toContainText(
+    /NULL, .*2 records made this value/s,
+  );
+  await expectAccessible(page);
+
+  await page.getByRole('link', { name: 'Edit' }).click();
+  await expect(grace).toHaveValue('');
+  await page.getByLabel('Write a row').selectOption('final');
+  await expect(grace).toHaveAttribute('aria-invalid', 'true');
+  await expect(grace).toHaveAccessibleDescription(/State how long/);
+  await expect(streamTime).toHaveValue('true');
+  await expect(json).not.toContainText('shared_time');
+  await grace.fill('0 s');
+  await expect(grace).toHaveAttribute('aria-invalid', 'false');
+  await streamTime.selectOption('false');
+  await page.getByRole('button', { name: 'Replace definition' }).click();
+  await expect(page.getByText('version 2', { exact: true })).toBeVisible();
+  await page.getByRole('link', { name: 'Edit' }).click();
+  await expect(grace).toHaveValue('0');
+  await expect(streamTime).toHaveValue('false');
+});
+
+test('the rows of a faulty aggregator need a rollback, and no redrive', async ({ page, broker }) => {
+  async function putAggregator(value: string) {
+    const script = `aggregator({ zero: () => 0, add: (sum, { value }) => sum + value, value: ${value} })`;
+    await broker.request('PUT', '/v1/modules/sum?activate=true', script, {
+      'Content-Type': 'text/javascript',
+    });
+  }
+  await putAggregator("() => { throw new Error('broken') }");
+  await broker.produce('sales', [{ key: 'a', value: 5 }]);
+  await broker.createTopic('sums');
+  await broker.request('PUT', '/v1/processors/sums', {
+    sources: [{ topic: 'sales' }],
+    window: { tumbling: { size_ms: HOUR_MS } },
+    aggregate: { module: 'sum' },
+    sink: { topic: 'sums' },
+  });
+  await page.goto('/ui/processors/sums');
+  await page.getByRole('link', { name: 'Errors and log' }).click();
+  await expect(page.getByText('they reach the sink by themselves')).toBeVisible();
+  await expect(page.getByText('not for a redrive')).toBeVisible();
+  await expect(page.getByRole('link', { name: 'Open them to redrive' })).toHaveCount(0);
+  await expectAccessible(page);
+
+  await putAggregator('(sum) => sum');
+  await expect
+    .poll(() => broker.request('GET', '/v1/topics/sums/records?from=earliest'))
+    .toMatchObject({ records: [{ value: { key: 'a', value: 5 } }] });
+});
+
 test('a failed processor shows the reason and the record', async ({ page, broker }) => {
   await broker.request('PUT', '/v1/modules/rounded', readFileSync(SECOND_VERSION));
   await broker.feed('earthquakes', { count: 3 });

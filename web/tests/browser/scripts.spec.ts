@@ -10,7 +10,7 @@ test.use({ serve: '--auth=on' });
 const NEW = '/ui/modules?new=1';
 const START_MS = Date.UTC(2026, 0, 1);
 const STRONG = QUAKES.slice(0, 90).filter(({ magnitude }) => magnitude >= 2).length;
-/** The key, the partition, the second and the amount. The last one is late for the first minute. */
+/** The key, the partition, the second and the amount. The last one is late if the first minute has no grace period. */
 const SALES = [
   ['ana', 0, 0, 60],
   ['ana', 0, 10, 60],
@@ -245,17 +245,20 @@ async function tryAggregator(page: Page, broker: Broker) {
   await expect(title).toHaveText('The script computes 3 windows for 2 groups');
   await editor.fill(`aggregator({ zero: () => 0, add: (sum, { value }) => sum + value.amount,
     value: (sum, { window }) => (sum * 1000) / (window.endMs - window.startMs) })`);
+  await expect(results.getByRole('option', { name: /^ana, \S+ 00:00 to 00:01, open: 12\b/ })).toBeVisible();
+  await page.getByLabel('Grace').selectOption('0 s');
   await results.getByRole('option', { name: /^ana, \S+ 00:00 to 00:01, closed: 2\b/ }).click();
   await expect(page.getByLabel('Selected value')).toContainText('Without 1 late record: 0:3');
   await expectAccessible(page);
   await page.getByLabel('Group by').selectOption('all');
-  await page.getByLabel('Grace').selectOption('300000');
+  await page.getByLabel('Grace').selectOption('24 h of real time');
   await expect(results.getByRole('option', { name: /open: 12.5/ })).toBeVisible();
 
   await saveAs(page, 'team.rate', 'Create the processor');
   await expect(page.getByRole('option', { name: /open: 12.5/ })).toBeVisible();
   await expect(page).toHaveURL(/processors\/team.rate/);
   await broker.request('GET', '/v1/topics/team.rate-out');
+  expect(JSON.stringify(await broker.request('GET', '/v1/processors/team.rate'))).not.toContain('grace_ms');
   await page.goto('/ui/modules/team.rate?edit=1');
   await expect(title).toHaveText('The script computes 2 windows for 1 group');
 

@@ -104,7 +104,12 @@ test('a join is explained and saved, and its stages have their pages', async ({ 
     SELECT n.name, COUNT(*) AS quakes FROM earthquakes q JOIN networks n ON q.network = n.code GROUP BY n.name`;
   await page.goto(`/ui/sql?sql=${encodeURIComponent(sql)}`);
   await page.getByRole('button', { name: 'Explain' }).click();
-  await expect(page.getByRole('list', { name: 'Steps' })).toContainText(['inner join', 'COUNT(*)']);
+  await expect(page.getByRole('list', { name: 'Plan' })).toContainText(/Join.*COUNT\(\*\)/s);
+  await expect(page.getByRole('list', { name: 'Steps' })).toContainText([
+    'earthquakes',
+    'networks',
+    'COUNT(*)',
+  ]);
   await page.getByRole('button', { name: 'Save as' }).click();
   await page.getByLabel('Name', { exact: true }).fill('by-name');
   await page.getByRole('button', { name: 'Create table' }).click();
@@ -189,13 +194,15 @@ test('a result that lacks records says so in its queries, its topic and its proc
 }) => {
   await runSql(
     broker,
-    `CREATE STREAM visits (page STRING); INSERT INTO visits VALUES ('home'), (NULL);
-     CREATE TABLE views AS SELECT page, COUNT(*) AS n FROM visits GROUP BY page;
+    `CREATE STREAM visits (page STRING, at BIGINT) WITH (TIMESTAMP = 'at');
+     INSERT INTO visits VALUES ('home', 120000), ('home', 0);
+     CREATE TABLE views AS SELECT page, COUNT(*) AS n FROM visits
+       WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 0 SECONDS) GROUP BY page;
      CREATE TABLE popular AS SELECT page, n FROM views WHERE n > 0; SELECT * FROM popular`,
   );
   const warning = page.getByRole('note', { name: 'Warning' });
   await page.goto('/ui/topics/views');
-  await expect(warning).toContainText(/views lacks records: 1 record skipped.*COALESCE/);
+  await expect(warning).toContainText(/views lacks records: 1 record late.*GRACE PERIOD/);
   await expectAccessible(page);
   await page.getByRole('link', { name: 'Query' }).click();
   await page.getByRole('textbox', { name: 'SQL' }).press('Control+Enter');

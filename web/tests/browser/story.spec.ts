@@ -61,8 +61,6 @@ async function createProcessor(page: Page, user: MouseUser) {
   await user.type(page.getByLabel('Of the field'), '/magnitude');
   await user.type(page.getByLabel('Group by'), '/network');
   await user.choose(page.getByLabel('Kind of window'), 'tumbling');
-  // The window of the bad record stays open, however long the test takes.
-  await user.type(page.getByLabel('Grace'), '30 d');
   await user.type(page.getByLabel('Sink topic'), 'maxima');
   await user.press(page.getByRole('button', { name: 'Create processor' }));
   await expect(page.getByRole('option', { name: /^us, .* open/ }).first()).toBeVisible();

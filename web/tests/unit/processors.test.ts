@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest';
+import { isUnwrittenRow, readLetter } from '../../src/pages/dead-letters/letters';
 import {
   DURATION,
+  flagWithDefault,
   inObject,
   nameAt,
   ONE_OR_LIST,
@@ -10,9 +12,16 @@ import {
 } from '../../src/pages/processors/editor/codecs';
 import type { Processor } from '../../src/pages/processors/requests';
 import { causesOf, describeDistance, sidesOf, stagesOf } from '../../src/pages/processors/stages';
-import { chooseWindow, fromLate, fromSink, rowsOf } from '../../src/pages/processors/windows/rows';
+import {
+  chooseWindow,
+  currentInSink,
+  fromLate,
+  fromSink,
+  rowsOf,
+} from '../../src/pages/processors/windows/rows';
+import { timingOf } from '../../src/pages/processors/windows/time';
 import { setAt } from '../../src/records/edit';
-import type { StoredRecord } from '../../src/records/payload';
+import { formatGroupKey, NULL_KEY, type StoredRecord } from '../../src/records/payload';
 
 function record(key: string, value_text?: string): StoredRecord {
   return { partition: 0, offset: 0, timestamp: 7, timestamp_type: 'create', headers: [], key, value_text };
@@ -79,7 +88,7 @@ test('the stages name the unit of the time, the source of a key, and the offset 
   expect(stagesOf(processor as unknown as Processor).map(({ note }) => note)).toEqual([
     'source, time at /t in s',
     'by /id of the key',
-    'offset -1 h, no grace',
+    'offset -1 h, default grace',
     'all in one group',
     'one row per change',
   ]);
@@ -146,6 +155,68 @@ test('a late record has the key and the time that the document names', () => {
   const fromSecond: StoredRecord = { ...late, headers: [['original_topic', 'two']] };
   expect(fromLate(fromSecond, { sources, group_by: { json: '/a' } }).key).toBe('1');
 });
+
+test('the NULL group has one key in the sink and among late records, and the text "null" has another', () => {
+  const window = '{"key":null,"window_start":0,"window_end":5}';
+  expect(fromSink(record(window, '{"n":1}'), true)?.key).toBe(NULL_KEY);
+  expect(fromSink(row('null', 0, 5, '1'))?.key).toBe('null');
+  const late = { ...record('', '{"a":null,"b":"null"}'), key: null };
+  const keys = ['/a', '/missing', '/b', ['/missing', '/b']].map(
+    (json) => fromLate(late, { group_by: { json } }).key,
+  );
+  expect(keys).toEqual([NULL_KEY, NULL_KEY, 'null', '[null,"null"]']);
+  expect(fromLate(late, {}).key).toBe(NULL_KEY);
+  expect([NULL_KEY, 'a'].map(formatGroupKey)).toEqual(['NULL', 'a']);
+});
+
+test('a definition has a flag only if it differs from the default, and a grace period only if one is typed', () => {
+  expect(['true', 'false'].map((text) => flagWithDefault(true).toJson(text))).toEqual([undefined, 'false']);
+  expect(['true', 'false'].map((text) => flagWithDefault(false).toJson(text))).toEqual(['true', undefined]);
+  expect(['', '0', '0 s'].map((text) => DURATION.toJson(text))).toEqual([undefined, '0', '0']);
+});
+
+test.each([
+  [{ tumbling: { size_ms: 5 } }, 0, true],
+  [{ tumbling: { size_ms: 5, grace_ms: 0 } }, 0, false],
+  [{ session: { gap_ms: 5 } }, 5, true],
+  [{ session: { gap_ms: 5, grace_ms: 2 } }, 7, false],
+  [{ sliding: { difference_ms: 5 } }, 86_400_000, false],
+])(
+  'the window %j closes %d ms after its end, and waits for real time: %s',
+  (window, closeAfter, waitsRealTime) => {
+    expect(timingOf(window)).toMatchObject({ closeAfter, waitsRealTime });
+  },
+);
+
+test('with the default grace period, a window of the sink is open if an older one of the state is', () => {
+  const written = [5, 10, 15].map((end) => ({ key: 'a', start: end - 5, end, open: false }));
+  const state = [{ key: 'b', start: 5, end: 10, open: true }];
+  const view = { timing: timingOf({ tumbling: { size_ms: 5 } }), streamTime: 12, isPartial: true };
+  expect(currentInSink(written, state, view).map(({ open }) => open)).toEqual([false, true, true]);
+  expect(currentInSink(written, state, { ...view, isPartial: false })).toEqual(written.slice(0, 2));
+  const timing = timingOf({ tumbling: { size_ms: 5, grace_ms: 0 } });
+  expect(currentInSink(written, state, { ...view, timing }).map(({ open }) => open)).toEqual([
+    false,
+    false,
+    true,
+  ]);
+});
+
+test.each([
+  ['__processor.p.state', 'sum@2', '5', true],
+  ['__processor.p.state', 'sum', '', false],
+  ['__processor.p.state', 'validator', '5', false],
+  ['sales', 'sum', '5', false],
+])(
+  'a dead letter from %s and the module %s with the value "%s" is an unwritten row: %s',
+  (topic, module, value, expected) => {
+    const headers = [
+      ['original_topic', topic],
+      ['module', module],
+    ];
+    expect(isUnwrittenRow(readLetter({ ...record('a', value), headers }, new Map()), 'sum@1')).toBe(expected);
+  },
+);
 
 test('a join has the counts of each side, and its sink is a later stage', () => {
   const side = { steps: [{ select: { columns: 'id' } }] };

@@ -36,7 +36,7 @@ pub use identifiers::names::{
 pub use identifiers::project::{DefinitionKind, ProjectMember};
 pub use records::dead_letter;
 pub use records::receipt::{QueueReceipt, ReceiptError};
-pub use records::record::{Header, Record};
+pub use records::record::{Header, NULL_KEY, Record};
 pub use records::schema::{
     Compatibility, CompatibilityPolicy, DecodedSchemas, RecordPart, RegistryMode, RequiredSchemas, SchemaChoice,
     SchemaReference, SchemaType, WireFormat,

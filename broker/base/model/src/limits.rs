@@ -460,6 +460,12 @@ pub const PROCESSOR_LOG_LINES_MAX: usize = 1_000;
 /// Maximum number of hopping or sliding windows that one record can update. If a built-in aggregate emits only the
 /// final rows of sliding windows, the limit is [`WINDOW_PLAN_ROWS_MAX`] instead.
 pub const WINDOWS_PER_RECORD_MAX: usize = 10_000;
+/// Default grace period of sliding windows and of inner joins of streams, in event time.
+pub const GRACE_MS_DEFAULT: u64 = 24 * 60 * 60 * 1_000;
+/// The grace period of a join of streams that 0.4.0 has stored without one.
+pub const EARLIER_JOIN_GRACE_MS: u64 = 60_000;
+/// Maximum age up to which compaction keeps the tombstones and versions that a persistent query has not read.
+pub const COMPACTION_HOLD_MS_MAX: i64 = 14 * 24 * 60 * 60 * 1_000;
 /// Maximum number of rows and accumulators that the window operator handles in one round of work. The rest is left for
 /// the next round.
 pub const WINDOW_PLAN_ROWS_MAX: usize = 100_000;

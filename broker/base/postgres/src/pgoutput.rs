@@ -1,7 +1,12 @@
 //! The messages of `pgoutput`, version 1, with values as text.
 
+use levada_model::Timestamp;
+
 use crate::frames::DROPPED_CELL;
 use crate::{Lsn, PostgresError};
+
+/// PostgreSQL counts its times from 2000-01-01.
+const EPOCH_MS: i64 = 946_684_800_000;
 
 /// A message of the stream. Only committed transactions appear, in the order of their commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,6 +15,8 @@ pub enum Change<'a> {
     Begin {
         /// The start of its commit record.
         commit: Lsn,
+        /// When it committed, by the clock of the database.
+        time: Timestamp,
         xid: u32,
     },
     /// The end of a transaction.
@@ -99,14 +106,13 @@ impl<'a> Change<'a> {
         Some(match reader.u8()? {
             b'B' => {
                 let commit = reader.lsn()?;
-                reader.skip_time()?;
-                Self::Begin { commit, xid: reader.u32()? }
+                Self::Begin { commit, time: reader.time()?, xid: reader.u32()? }
             }
             b'C' => {
                 // Flags, and the start of the commit record.
                 reader.bytes(1 + 8)?;
                 let end = reader.lsn()?;
-                reader.skip_time()?;
+                reader.time()?;
                 Self::Commit { end }
             }
             b'R' => Self::Relation(Relation::read(reader)?),
@@ -200,8 +206,9 @@ impl<'a> Reader<'a> {
         self.array().map(u64::from_be_bytes).map(Lsn)
     }
 
-    pub(crate) fn skip_time(&mut self) -> Option<()> {
-        self.bytes(8).map(drop)
+    pub(crate) fn time(&mut self) -> Option<Timestamp> {
+        let micros = i64::from_be_bytes(self.array()?);
+        Some(Timestamp(EPOCH_MS + micros.div_euclid(1000)))
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {

@@ -108,7 +108,7 @@ impl StreamMessage {
 
     fn read_keepalive(mut reader: Reader<'_>) -> Option<Self> {
         let position = reader.lsn()?;
-        reader.skip_time()?;
+        reader.time()?;
         Some(Self::Keepalive { position, wants_reply: reader.u8()? != 0 })
     }
 }

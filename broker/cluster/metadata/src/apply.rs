@@ -24,7 +24,12 @@ impl Image {
     /// # Errors
     /// When the state does not allow it; the image does not change.
     pub fn apply(&mut self, command: &Command) -> Result<Applied, Refusal> {
+        let look_ups = self.results_of_look_ups();
         let applied = self.apply_with(command, false)?;
+        // The warning of a lookup that does not wait ends with the upgrade, but its rows stay.
+        if !look_ups.is_empty() && self.nodes.is_upgraded() {
+            self.mark_ended_look_ups(&look_ups);
+        }
         if command.can_delete_definition() {
             self.release_deleted_members();
         }
@@ -159,8 +164,9 @@ impl Image {
                 Ok(Applied::Done)
             }
             Command::ChangeTiers(entries) => Ok(self.change_tiers(entries)),
-            Command::NotePageWrites { topic } => {
-                self.mark_topic(*topic, |topic| topic.has_page_writes = true);
+            Command::NotePageWrites { .. } => Ok(Applied::Done),
+            Command::NoteReadPositions(topics) => {
+                self.note_read_positions(topics);
                 Ok(Applied::Done)
             }
             Command::NoteMixedKeys { topic } => {
@@ -318,7 +324,7 @@ impl Image {
         Ok(Applied::Done)
     }
 
-    fn mark_topic(&mut self, id: TopicId, mark: fn(&mut TopicImage)) {
+    pub(crate) fn mark_topic(&mut self, id: TopicId, mark: impl FnOnce(&mut TopicImage)) {
         let Some((name, topic)) = self.topics.by_id(id) else { return };
         let name = name.clone();
         let mut topic = TopicImage::clone(topic);

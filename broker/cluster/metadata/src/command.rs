@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    InletImage, MirrorChange, ModuleVersionImage, ProcessorSpec, RebalanceChange, RebuildChange, Registration,
-    RegistryChange, ResetImage, RestoredTopicSpec, ResultUpdate, Rollback, StateLayout, StoreChange, TableCommit,
-    TierEntry, TrialImage, WebhookImage,
+    InletImage, MirrorChange, ModuleVersionImage, ProcessorSpec, ReadPositions, RebalanceChange, RebuildChange,
+    Registration, RegistryChange, ResetImage, RestoredTopicSpec, ResultUpdate, Rollback, StateLayout, StoreChange,
+    TableCommit, TierEntry, TrialImage, WebhookImage,
 };
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
@@ -69,7 +69,7 @@ pub enum Command {
     DeleteTopic {
         name: TopicName,
     },
-    /// Notes that a topic [has records of pages](crate::TopicImage::has_page_writes), if it exists. Its version stays.
+    /// Has no effect. Only logs of 0.4.0 have it.
     NotePageWrites {
         topic: TopicId,
     },
@@ -78,6 +78,8 @@ pub enum Command {
     NoteMixedKeys {
         topic: TopicId,
     },
+    /// Sets the [readers](crate::TopicImage::readers) of those topics that exist. Their versions stay.
+    NoteReadPositions(Vec<(TopicId, Vec<ReadPositions>)>),
     /// Adds to the [default retentions](crate::Image::default_retentions_ms).
     NoteDefaultRetention {
         ms: i64,

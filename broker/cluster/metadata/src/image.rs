@@ -12,9 +12,11 @@ use levada_model::{
     TopicConfig, TopicId, TopicName, WireFormat, dead_letter,
 };
 use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::readers::ReadPositions;
 use crate::{
     InletImage, MirrorImage, ProcessorSpec, Rebalance, Rebuild, RegistryImage, ResetImage, RestoreMismatch,
     ResultImage, StateImage, StoreImage, StoredTopic, Topics, TrialImage, VersionNumbers, WebhookImage,
@@ -107,9 +109,12 @@ pub struct TopicImage {
     /// the bytes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_confluent: bool,
-    /// Whether the bearer of a ticket has written to it. The times in its values may then come from any clock.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_page_writes: bool,
+    /// How far the processors that read it as a table have come.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readers: Vec<ReadPositions>,
+    /// Only the snapshots and backups of 0.4.0 have it.
+    #[serde(default, skip_serializing)]
+    pub has_page_writes: IgnoredAny,
     /// Whether producers have spelled the keys of a table on it in several styles.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_mixed_keys: bool,
@@ -219,6 +224,14 @@ impl Image {
         Some(RowView { row, rules: topic.rules(), nodes: &self.nodes })
     }
 
+    /// Whether a partition has a leader, and as many in-sync replicas as a write needs.
+    pub fn has_enough_replicas(&self, topic: TopicId, partition: PartitionIndex) -> bool {
+        let view = self.topics.by_id(topic).and_then(|(_, topic)| self.view(topic, partition));
+        view.is_some_and(|RowView { row, rules, nodes }| {
+            row.live_leader(nodes).is_some() && row.isr.len() >= row.minimum(rules)
+        })
+    }
+
     /// Whether the cluster has never had a second node.
     pub fn was_always_alone(&self) -> bool {
         self.nodes.0.len() <= 1
@@ -254,7 +267,8 @@ impl TopicImage {
             version: 1,
             config,
             follows_confluent,
-            has_page_writes: false,
+            readers: Vec::new(),
+            has_page_writes: IgnoredAny,
             has_mixed_keys: false,
             partitions: Vec::new(),
         }

@@ -19,6 +19,7 @@ mod operator;
 mod pinned;
 mod processor;
 mod project;
+mod readers;
 mod rebalance;
 mod rebalance_plan;
 mod rebuild;
@@ -61,6 +62,7 @@ pub use processor::{
     FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SinkFormat, SourceKey, SourceSpec, SourceTime,
     StartPosition, Then,
 };
+pub use readers::{ReadPositions, UnreadRecords};
 pub use rebalance::{Move, Rebalance, RebalanceChange, RebalanceProgress, RebalanceState};
 pub use rebalance_plan::{NodeLoad, PartitionSizes, RebalancePlan};
 pub use rebuild::{NewShadow, PublishedRows, Rebuild, RebuildChange, RebuildPhase, RebuiltResult, RebuiltStage};

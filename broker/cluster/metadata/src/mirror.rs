@@ -327,9 +327,9 @@ impl Image {
         Ok(())
     }
 
-    /// The results that may lack rows of any mirror.
-    pub fn results_of_look_ups(&self) -> BTreeSet<TopicName> {
-        if self.mirrors.is_empty() {
+    /// The results that may lack rows of any mirror. Only the tasks of 0.4.0 do not wait for a mirror.
+    pub(crate) fn results_of_look_ups(&self) -> BTreeSet<TopicName> {
+        if self.mirrors.is_empty() || self.nodes.is_upgraded() {
             return BTreeSet::new();
         }
         self.results_looking_up(&|table| self.mirror_of(table).is_some())
@@ -349,6 +349,9 @@ impl Image {
 
     /// Gives a flaw to each result of a stream that looks up these tables, so that its warning outlasts their mirror.
     fn mark_look_ups(&mut self, is_released: &dyn Fn(&TopicName) -> bool) {
+        if self.nodes.is_upgraded() {
+            return;
+        }
         for result in &self.results_looking_up(is_released) {
             self.mark_result(result, &ResultUpdate::Add(Flaw::MirrorLookUps));
         }

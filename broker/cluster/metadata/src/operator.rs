@@ -25,6 +25,10 @@ pub struct OperatorSpec {
     /// Whether all its tasks have one stream time. Needs the same.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_time: bool,
+    /// Whether the definition states no grace period for its windows or its join of streams. The stored grace period is
+    /// then the default in stream time, after which some windows also wait for a day of real time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_default_grace: bool,
     /// The largest accumulator of an aggregator module, unless that is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_bytes_max: Option<u64>,

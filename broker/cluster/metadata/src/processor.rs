@@ -27,6 +27,10 @@ pub struct ProcessorSpec {
     /// The operator. Without one, the records of the last step go to the sink.
     #[serde(rename = "aggregation", default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<OperatorSpec>,
+    /// Whether a record stays if a field of its group or of its new key is null. Otherwise it is skipped, as in all
+    /// definitions that 0.4.0 has stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_null_keys: bool,
     /// The topic to which it writes.
     pub sink: TopicName,
     /// The output format. Without one, an unchanged key or value keeps its stored bytes, and a changed one is JSON.
@@ -227,6 +231,11 @@ impl SourceSpec {
 }
 
 impl ProcessorSpec {
+    /// Whether the previous release cannot read it, so that it may be stored only after the upgrade.
+    pub fn needs_upgrade(&self) -> bool {
+        self.keeps_null_keys || self.operator.as_ref().is_some_and(|operator| operator.has_default_grace)
+    }
+
     /// The source that has this topic.
     pub fn source(&self, topic: &TopicName) -> Option<&SourceSpec> {
         self.sources.iter().find(|source| source.topic == *topic)

@@ -161,13 +161,12 @@ impl SourceStart {
 
 impl Flaw {
     /// The cause and the remedy of [`Self::MirrorLookUps`], which also hold while the mirror exists.
-    pub const MIRROR_ADVICE: &str = "a stream looks up rows of a mirror, so a record that came before its row has the \
-        older row or none: create the result again with CREATE MATERIALIZED VIEW, or with FOR CURRENT ROWS after the \
-        table";
+    pub const MIRROR_ADVICE: &str = "before 0.5.0, a stream did not wait for the mirror in which it looks up rows, so a \
+        record may have an older row or none: REBUILD the result after the upgrade";
 
     /// Whether its cause is in the sources, so that a rebuild of the result does not remove it.
     pub fn is_of_sources(&self) -> bool {
-        matches!(self, Self::LacksRecords | Self::CountedTwice | Self::MirrorLookUps)
+        matches!(self, Self::LacksRecords | Self::CountedTwice)
     }
 
     /// Whether each row is right for the definition that has made it.
@@ -184,7 +183,7 @@ impl Flaw {
             Self::LacksRecords => WarningCode::IncompleteSource,
             Self::CountedTwice => WarningCode::Redriven,
             Self::NewTopic => WarningCode::TopicRecreated,
-            Self::MirrorLookUps => WarningCode::MirrorLookup,
+            Self::MirrorLookUps => WarningCode::EarlierRelease,
             Self::ReplacedSource => WarningCode::SourceChanged,
         }
     }
@@ -352,7 +351,7 @@ impl Image {
             }
             ResultUpdate::Rebuilt { lacks_records } => {
                 let counts_twice = result.has_redriven || result.flaws.contains(&Flaw::CountedTwice);
-                // The rows of the table keep their times, so the same join gives the same result again.
+                // Only a rebuild after the upgrade waits for mirrors, and that one removes the flaw itself.
                 let flaws = result.flaws.take(&Flaw::MirrorLookUps).into_iter().collect_tree();
                 let accepted = result.accepted.take();
                 result = ResultImage { flaws, rebuilds: result.rebuilds + 1, accepted, ..ResultImage::default() };

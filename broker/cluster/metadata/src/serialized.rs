@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{Applied, Command, Refusal};
+use crate::{Applied, Command, RebuildChange, Refusal};
 
 /// Formats 1 and 2 were never stored or sent.
 const FIRST_FORMAT: u32 = 3;
@@ -79,7 +79,11 @@ impl Command {
             Self::All(commands) => commands.iter().any(Self::needs_upgrade),
             Self::Audited { command, .. } | Self::Spread(command) => command.needs_upgrade(),
             Self::ChangeAccess(changes) => changes.contains(&AccessChange::RequireLogin),
-            Self::NoteDefaultRetention { .. } | Self::NoteMixedKeys { .. } => true,
+            Self::NoteDefaultRetention { .. } | Self::NoteMixedKeys { .. } | Self::NoteReadPositions(_) => true,
+            Self::PutProcessor { spec, .. } => spec.needs_upgrade(),
+            Self::Rebuild { change: RebuildChange::Begin { shadows, .. }, .. } => {
+                shadows.iter().any(|shadow| shadow.processor.spec.needs_upgrade())
+            }
             Self::ResetPositions { with, .. } => with.as_deref().is_some_and(Self::needs_upgrade),
             _ => false,
         }

@@ -29,8 +29,8 @@ pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;
 pub use node_clock::{CLOCK_SKEW_MS_MAX, NodeClock};
 pub use partition::{
-    Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionLimit, CompactionPause,
-    Conflicts, FetchPosition, FetchReply, Fetcher, Isolation, LeaderMarks, MappedBatches, NewAppend, Partition,
-    PartitionKey, PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason, UploadRange,
-    WaitingReader, WaitingReaders, remedy,
+    Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionHold, CompactionLimit,
+    CompactionPause, Conflicts, FetchPosition, FetchReply, Fetcher, Isolation, LeaderMarks, MappedBatches, NewAppend,
+    Partition, PartitionKey, PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason,
+    UploadRange, WaitingReader, WaitingReaders, remedy,
 };

@@ -36,7 +36,7 @@ use levada_replication::Stage;
 use levada_threads::{WatchedValue, is_simulated};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-pub use compaction::{CompactError, CompactionLimit, CompactionPause, PassFailure, remedy};
+pub use compaction::{CompactError, CompactionHold, CompactionLimit, CompactionPause, PassFailure, remedy};
 pub use conflicts::Conflicts;
 pub use fetch::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, PartitionKey};
 pub(crate) use following::ReceivedReply;

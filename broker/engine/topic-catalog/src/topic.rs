@@ -208,7 +208,8 @@ impl TopicState {
             version: 0,
             config: BTreeMap::new(),
             follows_confluent: true,
-            has_page_writes: false,
+            readers: Vec::new(),
+            has_page_writes: serde::de::IgnoredAny,
             has_mixed_keys: false,
             partitions: Vec::new(),
         };

@@ -33,19 +33,19 @@ CREATE TABLE invoice_table (id STRING PRIMARY KEY, {FIELDS}) WITH (KAFKA_TOPIC='
 CREATE TABLE payment_table (id STRING PRIMARY KEY, {FIELDS}) WITH (KAFKA_TOPIC='payments');
 """
 PAID = "SELECT i.id AS id, i.customer AS customer, p.amount AS amount"
-# The keys are the names of the same queries in StreamsQueries.java.
+# The keys are the names of the same queries in StreamsQueries.java, which have the same grace periods.
 STATEMENTS = {
     "where": "CREATE STREAM {} AS SELECT id, customer, amount FROM orders WHERE amount > 499",
     "sum": "CREATE TABLE {} AS SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY customer",
     "stream_table": "CREATE STREAM {} AS SELECT o.id AS id, c.name, o.amount FROM orders o JOIN customers c ON o.customer = c.id",
-    "stream_stream": f"CREATE STREAM {{}} AS {PAID} FROM invoices i JOIN payments p WITHIN 10 SECONDS ON i.id = p.id",
+    "stream_stream": f"CREATE STREAM {{}} AS {PAID} FROM invoices i JOIN payments p WITHIN 10 SECONDS GRACE PERIOD 1 MINUTE ON i.id = p.id",
     "table_table": f"CREATE TABLE {{}} AS {PAID} FROM invoice_table i JOIN payment_table p ON i.id = p.id",
 }
 TUMBLING = {
     "sources": [{"topic": "orders"}],
     "timestamp": {"json": "/time"},
     "group_by": {"json": "/customer"},
-    "window": {"tumbling": {"size_ms": WINDOW_MS}},
+    "window": {"tumbling": {"size_ms": WINDOW_MS, "grace_ms": 0}},
     "aggregate": {"count": {}},
 }
 DOCUMENTS = {

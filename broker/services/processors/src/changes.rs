@@ -3,6 +3,7 @@
 
 pub(crate) mod check;
 pub(crate) mod commands;
+pub(crate) mod defaults;
 pub(crate) mod dependents;
 pub(crate) mod flaws;
 pub(crate) mod generations;

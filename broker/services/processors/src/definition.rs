@@ -160,14 +160,6 @@ impl Definition {
         Some(if topic.name() == name { topic } else { Arc::new(topic.with_name(name.clone())) })
     }
 
-    /// Whether the processor is a shadow, and the user has accepted that its result loses rows.
-    pub(crate) fn has_accepted_loss(&self) -> bool {
-        let Some((rebuild, query)) = self.rebuild.as_ref().zip(self.image.spec.sql.query.as_ref()) else {
-            return false;
-        };
-        rebuild.results.iter().any(|result| result.name == query.writes && result.may_lose_rows)
-    }
-
     /// The epoch of its positions.
     pub(crate) fn reset_epoch(&self) -> u64 {
         self.reset.as_ref().map_or(0, |reset| reset.epoch)

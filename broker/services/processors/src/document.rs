@@ -49,12 +49,13 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
     if !errors.0.is_empty() {
         return Err(errors.0);
     }
-    Ok(ProcessorSpec {
+    let mut spec = ProcessorSpec {
         sources,
         timestamp,
         time_unit,
         steps,
         operator,
+        keeps_null_keys: false,
         sink,
         sink_format,
         on_error,
@@ -62,7 +63,10 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
         commit_interval_ms: document.commit_interval_ms.unwrap_or(PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT),
         sql,
         document: text,
-    })
+    };
+    spec.keeps_null_keys =
+        document.aggregate.is_some() || spec.all_steps().any(|step| matches!(step, ProcessorStep::Rekey(_)));
+    Ok(spec)
 }
 
 /// Whether the document states no `commit_interval_ms`. The spec then has the default.

@@ -4,7 +4,7 @@ use levada_access::QuotaExceeded;
 use levada_engine::{FenceError, GroupError, TransactionError};
 use levada_log::StorageError;
 use levada_metadata::MirroredTable;
-use levada_model::{ClusterError, Denied, ProcessorName, ShareUsed};
+use levada_model::{ClusterError, Denied, OlderNode, ProcessorName, ShareUsed};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -81,6 +81,9 @@ pub enum ProcessorError {
         /// How many it has.
         own: usize,
     },
+    /// The definition needs a cluster whose nodes are all upgraded.
+    #[error("{0}")]
+    OlderNode(String),
     /// This broker runs no modules, and the document names some.
     #[error("this broker runs no modules")]
     NoHost,
@@ -124,6 +127,12 @@ impl ProcessorError {
             Self::Cluster(error) => Self::Cluster(error.or_possible(true)),
             other => other,
         }
+    }
+}
+
+impl From<OlderNode> for ProcessorError {
+    fn from(error: OlderNode) -> Self {
+        Self::OlderNode(error.to_string())
     }
 }
 

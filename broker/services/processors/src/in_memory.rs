@@ -30,10 +30,10 @@ use tokio::time::Instant;
 use crate::error::ProcessorError;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
-use crate::operator::compacted_history::HistoryRead;
+use crate::operator::lost_versions::lost_versions;
 use crate::operator::removal::{NEEDS_REMOVE, lacks_remove};
 use crate::operator::reordering::OrderCheck;
-use crate::page_times::PageTimes;
+use crate::operator::time_bounds::has_append_times;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::slices::{SliceSize, Slices};
 use crate::tasks::mixed_sources::{has_mixed_source, may_reorder_groups};
@@ -57,6 +57,7 @@ pub struct MemoryRun {
     mode: RunMode,
     /// The time set by [`stop_clock`](Self::stop_clock).
     stopped_at: Option<Timestamp>,
+    has_append_times: bool,
     /// The steps of each source topic.
     steps: Vec<(TopicName, Steps)>,
     inputs: Vec<Input>,
@@ -151,6 +152,7 @@ impl MemoryRun {
             user: user.clone(),
             mode,
             stopped_at: None,
+            has_append_times: has_append_times(engine, spec),
             steps,
             inputs: Vec::new(),
             operator,
@@ -160,14 +162,13 @@ impl MemoryRun {
         })
     }
 
-    /// The inputs that each partition of a source needs. The table of a stream-table join is read twice, and its topic
-    /// may be the stream's too.
+    /// The inputs that each partition of a source needs. The table of a stream-table join may have the stream's topic.
     pub fn roles(&self, topic: &TopicName) -> Vec<InputRole> {
         let state = self.state();
         let Some(join) = state.as_ref().and_then(|state| state.operator_plan.stream_table()) else {
             return vec![InputRole::All];
         };
-        let sides = [(InputRole::Left, &join.left), (InputRole::Copy, &join.right), (InputRole::Right, &join.right)];
+        let sides = [(InputRole::Left, &join.left), (InputRole::Right, &join.right)];
         sides
             .into_iter()
             .filter(|(_, side)| side.topics().any(|read| read == topic.as_str()))
@@ -175,16 +176,15 @@ impl MemoryRun {
             .collect()
     }
 
-    /// Adds an input between two rounds. Inputs are numbered from 0. An event time advances stream time to at most
-    /// `ahead_ms` after the stored timestamp.
+    /// Adds an input between two rounds. Inputs are numbered from 0.
     ///
     /// # Panics
     /// If the topic is no source of the document.
-    pub fn add_input(&mut self, topic: &TopicName, role: InputRole, ahead_ms: i64) {
+    pub fn add_input(&mut self, topic: &TopicName, role: InputRole) {
         let steps = self.steps.iter().position(|(source, _)| source == topic).expect("the topic is a source");
         self.inputs.push(Input { steps, role, batches: VecDeque::new(), has_more: false });
         if let Some(mut state) = self.state() {
-            state.queues.add_input(ahead_ms);
+            state.queues.add_input(role == InputRole::Right);
         }
     }
 
@@ -196,20 +196,6 @@ impl MemoryRun {
         }
     }
 
-    /// Limits the times of pages, if there may be any. Call it before each round, after the round's inputs are added.
-    pub fn limit_page_times(&self, page_times: &PageTimes) {
-        if !page_times.are_possible() {
-            return;
-        }
-        let Some(mut state) = self.state() else { return };
-        state.page_times_max = Some(self.engine.now());
-        for (index, input) in self.inputs.iter().enumerate() {
-            if !self.steps[input.steps].0.is_internal() {
-                state.queues.set_ahead_ms(index, 0);
-            }
-        }
-    }
-
     /// Fixes `NOW()` for a run in [`RunMode::Push`] that is a stage of a bounded query.
     pub fn stop_clock(&mut self, now: Timestamp) {
         self.stopped_at = Some(now);
@@ -218,9 +204,18 @@ impl MemoryRun {
     /// `has_more` says which inputs may have records in this round.
     pub fn begin_round(&mut self, has_more: &dyn Fn(usize) -> bool) {
         self.inputs.iter_mut().enumerate().for_each(|(index, input)| input.has_more = has_more(index));
+        let present = match self.mode {
+            RunMode::DryRun { present, .. } => present,
+            RunMode::Bounded { .. } | RunMode::Push => self.engine.now(),
+        };
         if let Some(mut state) = self.state() {
-            state.clock.begin_round(Instant::now());
+            state.begin_round(present, self.has_append_times);
         }
+    }
+
+    /// Frees memory by closing the oldest windows, if the query allows that. Returns whether it has closed any.
+    pub fn close_oldest_windows(&self) -> bool {
+        self.state().is_some_and(|mut state| state.close_oldest())
     }
 
     /// Gives an input its next records, which are of one partition. None ends it for this round.
@@ -234,12 +229,14 @@ impl MemoryRun {
         }
     }
 
-    /// Lets a stream-table join notice what compaction has removed from its table. Call it after each read of a
-    /// partition from an offset on, before these records are pushed.
-    pub fn note_history(&self, read: HistoryRead, topic: &TopicName, partition: &PartitionHandle, from: Offset) {
-        if let Some(operator) = &self.operator {
-            let removal = partition.removal();
-            operator.state.lock().history.note_read(read, (topic, partition.index()), from, removal);
+    /// Lets a stream-table join notice what its table has lost. Call it after each read of a partition from an offset
+    /// on, before these records are pushed. A reader that is ahead of compaction has missed nothing.
+    pub fn note_history(&self, partition: &PartitionHandle, from: Offset) {
+        if from < partition.removal().end.max(partition.log_start().advance(1))
+            && let Some(lost) = lost_versions(partition, self.engine.now())
+            && let Some(mut state) = self.state()
+        {
+            state.lost_versions = Some(state.lost_versions.map_or(lost, |known| known.union(lost)));
         }
     }
 
@@ -330,7 +327,7 @@ impl MemoryRun {
         let state = self.state();
         let open = self.inputs.iter().enumerate().filter(|(_, input)| input.is_open());
         let empty = open.filter(|(index, _)| state.as_ref().is_none_or(|state| state.queues.is_empty(*index)));
-        empty.min_by_key(|(_, input)| input.role != InputRole::Copy).map(|(index, _)| index)
+        empty.min_by_key(|(_, input)| input.role != InputRole::Right).map(|(index, _)| index)
     }
 
     async fn run_steps(&mut self, index: usize) -> Result<RunStep, RunError> {
@@ -340,10 +337,8 @@ impl MemoryRun {
         let role = *role;
         let traced = self.traced.as_ref().map(|_| (batches[0].clone(), self.tally.lock().counts.findings.total()));
         let mut judged = self.steps[*steps].1.run_next(&self.slices, batches).await?;
-        self.tally.lock().note_partition(index, partition.clone());
-        if role != InputRole::Copy {
-            self.tally.lock().add_input(index, &judged)?;
-        }
+        self.tally.lock().note_partition(index, partition);
+        self.tally.lock().add_input(index, &judged)?;
         if let Some((batch, total_before)) = traced {
             let counted = self.tally.lock().counts.findings.total() - total_before;
             if counted > 0 {
@@ -354,12 +349,8 @@ impl MemoryRun {
         let Some(operator) = &self.operator else {
             return Ok(self.give(judged, &|offset| Cause::of_record(InputOffset { input: index, offset })));
         };
-        judged.outputs.retain_mut(|output| role.takes(output, self.mode));
-        let mut state = operator.state.lock();
-        if role == InputRole::Copy {
-            state.history.note_copies((&partition.0, partition.1), &judged.outputs);
-        }
-        state.add_outputs(index, judged, role == InputRole::Copy);
+        judged.outputs.retain(|output| role.takes(output, self.mode));
+        operator.state.lock().queues.fill(index, judged);
         Ok(RunStep::Gave(Vec::new()))
     }
 

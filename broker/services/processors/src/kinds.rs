@@ -50,7 +50,7 @@ pub(crate) fn kind_of(spec: &ProcessorSpec) -> Option<Box<dyn Kind + '_>> {
         Join { text, .. } => Box::new(join::Join { spec, operator, text }),
         Table(text) => Box::new(table::Table { spec, text }),
         Rank(text) => Box::new(rank::Rank { text }),
-        Over(text) => Box::new(over::Over { text }),
+        Over(text) => Box::new(over::Over { operator, text }),
         Stateful(stateful) => Box::new(stateful::Stateful { spec, operator, stateful }),
     })
 }

@@ -2,13 +2,14 @@
 //! kinds (`kinds`), its aggregator (`aggregator`), and the form of its results (`results`, `emitted`).
 
 pub(crate) mod aggregator;
-pub(crate) mod compacted_history;
 pub(crate) mod emitted;
 pub(crate) mod limited;
+pub(crate) mod lost_versions;
 pub(crate) mod merge;
 pub(crate) mod removal;
 pub(crate) mod reordering;
 mod results;
+pub(crate) mod time_bounds;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +18,10 @@ use levada_api::ProcessorJoin;
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{ModuleDigest, is_json_number};
 use levada_metadata::{OperatorSpec, ProcessorSpec, SinkFormat};
-use levada_model::{ModuleRef, Timestamp, WarningCode, span_text};
-use levada_streams::{KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions, Windows};
+use levada_model::{ModuleRef, Offset, Timestamp, WarningCode, json, span_text};
+use levada_streams::{Grace, KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions, Windows};
 
-use crate::kinds::aggregate::window_options;
+use crate::kinds::aggregate::{has_one_row, window_options};
 use crate::kinds::join::stream_table_of;
 use crate::kinds::kind_of;
 use crate::kinds::plan::ResultForm;
@@ -32,6 +33,7 @@ use crate::steps::outcome::{Locate, Output, RowRole};
 use crate::steps::pipeline::Pipeline;
 use crate::steps::scan::describe_field;
 use aggregator::{AggregatorSource, LoadedAggregator};
+use time_bounds::TimeBounds;
 
 /// The longest time between two reads of the clock while an operator may be idle. The clock can be set at any time.
 const IDLE_CHECK_MS_MAX: i64 = 1_000;
@@ -54,6 +56,8 @@ pub(crate) struct OperatorPlan {
     pub(crate) aggregator: AggregatorSource,
     pub(crate) form: ResultForm,
     pub(crate) sink_format: Option<SinkFormat>,
+    /// Whether it is an aggregate that has a row also without records.
+    pub(crate) has_one_row: bool,
     stream_table: Option<Box<ProcessorJoin>>,
 }
 
@@ -76,6 +80,7 @@ impl OperatorPlan {
             aggregator: AggregatorSource::new(spec, compiled.function),
             form: compiled.form,
             sink_format: document.sink_format,
+            has_one_row: has_one_row(document),
             stream_table: stream_table_of(document).map(Box::new),
         }))
     }
@@ -119,29 +124,42 @@ impl OperatorPlan {
         self.properties.stream_time == StreamTime::Shared
     }
 
-    /// Keeps records from advancing stream time beyond the present, if the operator uses the wall clock or [times of
-    /// pages](crate::PageTimes).
-    pub(crate) fn limit_to_present(&self, records: &mut [KeyedRecord<'_>], now: Timestamp, has_page_times: bool) {
-        if has_page_times || self.has_wall_clock() {
-            records.iter_mut().for_each(|record| record.advances_to = record.advances_to.min(now));
+    /// The bounds of the records' times. A replay needs none of its own if no window can close before its end.
+    pub(crate) fn time_bounds(&self, present: Timestamp, has_append_times: bool, replay_end: Offset) -> TimeBounds {
+        TimeBounds {
+            present,
+            has_append_times,
+            replay_end: if self.has_stream_time() { replay_end } else { Offset(0) },
         }
     }
 
-    /// Whether stream time has an effect on its results.
+    /// Whether its windows, or the versions of its table, stay for a day of real time.
+    pub(crate) fn counts_real_time(&self) -> bool {
+        self.window_options.grace == Grace::RealTime
+            || self.stream_table().is_some_and(|join| join.history_ms.is_none())
+    }
+
+    /// Whether an output is a row of a table that a stream looks up. Such rows are read before the stream's records, so
+    /// they must not discard the versions that these need.
+    pub(crate) fn is_looked_up(&self, output: &Output) -> bool {
+        self.stream_table.is_some() && matches!(output.role, RowRole::Right | RowRole::RightWithoutKey)
+    }
+
+    /// Whether stream time has an immediate effect on its results.
     pub(crate) fn has_stream_time(&self) -> bool {
-        self.properties.stream_time != StreamTime::Unused
+        self.properties.stream_time.acts_at_once()
     }
 
     /// Whether the operator has rows that appear only when stream time advances.
     pub(crate) fn waits_for_time(&self) -> bool {
-        matches!(self.properties.stream_time, StreamTime::GivesRows | StreamTime::Shared | StreamTime::WallClock)
+        self.properties.stream_time.gives_rows()
     }
 
     /// Whether a row of this time comes too late at a stream time.
     pub(crate) fn has_passed(&self, time: Timestamp, stream_time: Timestamp) -> bool {
         let grace_ms = match self.options {
             OperatorOptions::Stateful { grace_ms, .. } => grace_ms,
-            _ => self.window_options.grace_ms,
+            _ => self.window_options.grace.event_time_ms(),
         };
         let with_grace = Timestamp(time.0.saturating_add(grace_ms));
         self.window_options.next_close_after(with_grace).map_or(with_grace < stream_time, |close| close <= stream_time)
@@ -157,8 +175,8 @@ impl OperatorPlan {
         Duration::from_millis(self.stream_table().and_then(|join| join.grace_ms).unwrap_or(0))
     }
 
-    /// The records for the operator. For `ahead_ms`, see [`Output::advances_to`].
-    pub(crate) fn keyed<'a>(&self, outputs: &'a [Output], ahead_ms: i64) -> Vec<KeyedRecord<'a>> {
+    /// The records for the operator.
+    pub(crate) fn keyed<'a>(&self, outputs: &'a [Output], bounds: TimeBounds) -> Vec<KeyedRecord<'a>> {
         let reads_number = self.properties.input == OperatorInput::Number;
         let reads_origin = matches!(self.properties.input, OperatorInput::Record | OperatorInput::Event);
         let mut previous: Option<(_, u32)> = None;
@@ -170,9 +188,13 @@ impl OperatorPlan {
             let group = str::from_utf8(&output.group).expect("the scan has checked it");
             let offset = output.offset;
             let time = output.timestamp;
-            let advances_to = output.advances_to(ahead_ms);
+            let is_looked_up = self.is_looked_up(output);
+            let advances_to =
+                if is_looked_up && self.has_stream_time() { Timestamp(0) } else { bounds.advances_to(output) };
+            let reaches = bounds.reaches(output);
             let is_held = output.is_held();
-            let (origin, stored_at) = if reads_origin { output.origin_place().unzip() } else { (None, None) };
+            let place = if reads_origin || is_looked_up { output.origin_place() } else { None };
+            let (origin, stored_at) = place.unzip();
             let stored_at = stored_at.unwrap_or(output.stored_at);
             let stored = output.stored.as_deref();
             let role = role(output);
@@ -191,6 +213,7 @@ impl OperatorPlan {
                 time,
                 stored_at,
                 advances_to,
+                reaches,
                 is_held,
                 key,
                 value,
@@ -212,15 +235,21 @@ impl OperatorPlan {
             let behind_ms = late.stream_time.0.saturating_sub(output.timestamp.0);
             let (code, cause, rule) = self.late_cause(behind_ms);
             counts.findings.count(code, cause, rule, 1, || {
-                (locate(output), format!("its time is {} before the stream time", span_text(behind_ms.unsigned_abs())))
+                let detail = match self.stream_table() {
+                    Some(_) => format!("its time is {}", output.timestamp.to_iso()),
+                    None => format!("its time is {} before the stream time", span_text(behind_ms.unsigned_abs())),
+                };
+                (locate(output), detail)
             });
             counts.findings.note_key(code, output.record.key.as_deref());
-            if let Some(end) = late.windows.iter().map(|window| window.end).max() {
+            if let Some(end) = late.windows.iter().map(|window| window.end).max()
+                && self.stream_table.is_none()
+            {
                 counts.findings.note_window(cause, self.closes_at(end));
             }
         }
         let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
-        for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {
+        for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, TimeBounds::NONE)) {
             let Some((code, cause, detail)) = self.options.skip_cause(&record).map(describe_skip) else { continue };
             counts.findings.count(code, cause, WarningRule::Recent, 1, || (locate(output), detail.to_owned()));
             counts.findings.note_key(code, output.record.key.as_deref());
@@ -237,7 +266,7 @@ impl OperatorPlan {
     /// A stream time at which a window with this end has closed.
     fn closes_at(&self, end: Timestamp) -> Timestamp {
         let gap_ms = if let Windows::Session { gap_ms } = self.window_options.windows { gap_ms } else { 0 };
-        Timestamp(end.0.saturating_add(gap_ms).saturating_add(self.window_options.grace_ms))
+        Timestamp(end.0.saturating_add(gap_ms).saturating_add(self.window_options.grace.event_time_ms()))
     }
 
     /// The finding for a late record that is so far behind stream time. One unsorted record can change all later
@@ -256,18 +285,34 @@ impl OperatorPlan {
         }
     }
 
+    /// As in SQL, an aggregate ignores null, and another value that is no number is an error of its record.
     fn count_not_numbers(&self, outputs: &[Output], locate: Locate<'_>, counts: &mut Counts) {
         let Some(pointer) = self.spec.kind.pointer() else { return };
-        let mut without = outputs
+        let without = outputs
             .iter()
             .filter(|output| !number(output).and_then(|text| str::from_utf8(text).ok()).is_some_and(is_json_number));
-        let Some(first) = without.next() else { return };
-        counts.not_numbers = 1 + without.count() as u64;
-        let cause = format!("ignored, because {} finds no number at {pointer}", self.spec.kind.name());
-        counts.findings.count(WarningCode::FieldMissing, &cause, WarningRule::Recent, counts.not_numbers, || {
-            let pointer = pointer.parse().expect("the document was checked");
-            (locate(first), describe_field(&pointer, first.record.value.as_deref()))
-        });
+        let name = self.spec.kind.name();
+        for output in without {
+            counts.not_numbers += 1;
+            let is_null = match number(output) {
+                Some(b"") => output.record.value.as_deref().is_some_and(|value| json::check(value).is_ok()),
+                Some(text) => text == b"null",
+                None => true,
+            };
+            let (code, cause) = if is_null {
+                (WarningCode::FieldMissing, format!("ignored, because {name} finds no number at {pointer}"))
+            } else {
+                (
+                    WarningCode::NullValue,
+                    format!("ignored, because {name} cannot read the value at {pointer} as a number"),
+                )
+            };
+            counts.findings.count(code, &cause, WarningRule::Recent, 1, || {
+                let pointer = pointer.parse().expect("the document was checked");
+                (locate(output), describe_field(&pointer, output.record.value.as_deref()))
+            });
+            counts.findings.note_key(code, output.record.key.as_deref());
+        }
     }
 }
 

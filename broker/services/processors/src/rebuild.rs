@@ -13,3 +13,4 @@ mod publisher;
 mod run_file;
 mod sorted_runs;
 pub(crate) mod start;
+mod stream_times;

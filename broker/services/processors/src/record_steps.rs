@@ -107,6 +107,7 @@ fn spec_of(topic: &TopicName, steps: Vec<ProcessorStep>) -> ProcessorSpec {
         time_unit: None,
         steps,
         operator: None,
+        keeps_null_keys: true,
         sink: topic.clone(),
         sink_format: None,
         on_error: OnError { attempts: PROCESSOR_ATTEMPTS_DEFAULT, then: Then::Skip },

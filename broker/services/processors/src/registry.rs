@@ -10,5 +10,6 @@ pub(crate) mod deferred_positions;
 pub(crate) mod holds;
 pub(crate) mod log_lines;
 pub(crate) mod processors;
+mod read_positions;
 pub(crate) mod recent_findings;
 pub(crate) mod runner_notices;

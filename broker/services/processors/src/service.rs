@@ -25,7 +25,7 @@ use crate::status::state_reads::ReadWindows;
 use crate::steps::slices::Slices;
 use crate::steps::stored_records::{ReadSize, StoredRecords, read_stored};
 use crate::types::ProcessorProgress;
-use crate::views::ViewQueries;
+use crate::views::NodeQueries;
 
 /// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts
 /// and stops with that engine.
@@ -56,8 +56,8 @@ impl ProcessorService {
     }
 
     /// Lets the tasks of materialized views run. Queries that were named earlier stay for as long as they exist.
-    pub fn set_view_queries(&self, queries: Weak<dyn ViewQueries>) {
-        self.processors.view_queries.modify(|known| {
+    pub fn set_queries(&self, queries: Weak<dyn NodeQueries>) {
+        self.processors.queries.modify(|known| {
             if known.as_ref().is_none_or(|known| known.strong_count() == 0) {
                 *known = Some(queries);
             }
@@ -117,6 +117,7 @@ impl ProcessorService {
 impl Service for ProcessorService {
     fn follow_image(&self) -> bool {
         self.processors.follow_rebuilds();
+        self.processors.follow_read_positions();
         self.processors.follow_image()
     }
 

@@ -8,6 +8,7 @@ mod first_positions;
 pub(crate) mod forward;
 pub(crate) mod mixed_sources;
 pub(crate) mod operator;
+mod real_time;
 pub(crate) mod repartition;
 pub(crate) mod task;
 pub(crate) mod view;

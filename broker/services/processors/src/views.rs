@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_metadata::ProcessorSpec;
 use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
-use levada_model::{CollectTree, Principal, Timestamp, TopicId, Warning};
+use levada_model::{CollectTree, MirrorName, Principal, Timestamp, TopicId, TopicName, Warning};
 use levada_sql::{Route, RouteValue, RoutingTerm};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -17,8 +18,12 @@ use sha2::{Digest, Sha256};
 /// The result of a call of [`ViewVersions`].
 pub type ViewFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Runs the queries of materialized views.
-pub trait ViewQueries: Send + Sync {
+/// What processors need of the node's queries, which stand above this crate.
+pub trait NodeQueries: Send + Sync {
+    /// Waits until some mirrored tables have all that their databases had committed before the call. Returns a mirror
+    /// that has not got there within `wait`. The future may be dropped.
+    fn wait_for_mirrors<'a>(&'a self, tables: &'a [TopicName], wait: Duration) -> ViewFuture<'a, Option<MirrorName>>;
+
     /// The versions of a view, with the permissions of its owner. It computes nothing yet.
     fn open(self: Arc<Self>, owner: Principal, spec: Arc<ProcessorSpec>, hasher: RowHasher) -> Box<dyn ViewVersions>;
 }

@@ -84,7 +84,7 @@ class Bounded(Builder):
         if form == "join":
             return self.join(depth)
         if form in ("window", "continuous query"):
-            builder = Continuous(dice, has_null_groups=True)
+            builder = Continuous(dice)
             builder.named_queries = self.named_queries
             if form == "window":
                 return self.scope(builder.window(depth, dice.pick(WINDOWS), dice.some(KINDS, 0, 2)))

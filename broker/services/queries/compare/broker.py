@@ -1,6 +1,7 @@
 """A broker that runs SQL. `processes` is that of broker/protocols/kafka/clients."""
 
 import json
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator, Sequence
@@ -36,6 +37,11 @@ class Broker(Levada):
 
     def __init__(self, sandbox: Sandbox, program: str, *options: str) -> None:
         super().__init__(sandbox, program, "--disk-warn-free-bytes=0", "--disk-min-free-bytes=0", *options)
+
+    def kill_for(self, downtime_s: float) -> None:
+        self.process.kill()
+        time.sleep(downtime_s)
+        self._start()
 
     def write(self, topic: str, records: Sequence[Json]) -> None:
         """A record has `value`, and may have `key`, `timestamp` and `partition`."""

@@ -162,7 +162,8 @@ class Timeline:
         for name, group in groupby(sorted(records, key=lambda it: it[0]), key=lambda it: it[0]):
             broker.write(name, [record for _, record in group])
 
-    def load_duckdb(self) -> duckdb.DuckDBPyConnection:
+    def load_duckdb(self, has_history: bool) -> duckdb.DuckDBPyConnection:
+        """Without history, the current rows are the only versions, as for a plain join in a one-time query."""
         database = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
         rows = []
         for name, record in self.records:
@@ -175,5 +176,7 @@ class Timeline:
             times = f"ms AS from_ms, LEAD(ms, 1, {2 * START_MS}) OVER w AS to_ms, ROW_NUMBER() OVER w = 1 AS is_first"
             versions = f"SELECT id, k, v, {times} FROM records WHERE source = '{name}' WINDOW w AS (PARTITION BY id ORDER BY ms)"
             database.execute(f"CREATE TABLE {name}_versions AS FROM ({versions}) WHERE v IS NOT NULL")
+            if not has_history:
+                database.execute(f"DELETE FROM {name}_versions WHERE to_ms < {2 * START_MS}; UPDATE {name}_versions SET is_first = TRUE")
             database.execute(f"CREATE TABLE {name} AS SELECT id, k, v FROM {name}_versions WHERE to_ms = {2 * START_MS}")
         return database

@@ -1,13 +1,13 @@
 """Random queries that can run as persistent and push queries, and give the same rows there as when they run once.
 
-They avoid only the documented differences. No group is NULL, no aggregate shows a row for no input, and no record is late. A step
-whose rows wait for stream time reads the echo of data.py, and then drops the echo's own rows, which still wait.
+They avoid only the documented differences, and no record is late. A step whose rows wait for stream time
+reads the echo of data.py, and then drops the echo's own rows, which still wait.
 """
 
 from dataclasses import replace
 
 from data import BEFORE_ECHO_MS, CITY_TABLE, CLICKS, PARTS, PAYMENTS, STREAMS, TABLES, literal
-from expressions import EARLIER_VALUES, FRAME_VALUES, KINDS, LITERALS, RANKS, Column, Dice, Expressions
+from expressions import EARLIER_VALUES, FRAME_VALUES, KINDS, LITERALS, RANKS, Column, Expressions
 from relations import Builder, Relation, Scope, matching_pairs, relation_of
 
 # The disorder of one part.
@@ -37,10 +37,6 @@ SLIDING = "SLIDING (SIZE 20 SECONDS"
 
 
 class Continuous(Builder):
-    def __init__(self, dice: Dice, has_null_groups: bool = False) -> None:
-        super().__init__(dice)
-        self.has_null_groups = has_null_groups
-
     def statement(self, depth: int) -> Relation:
         result = self.dice.deal("result that continues", [*["table"] * 7, *["stream"] * 4, "DISTINCT as a stream", "PARTITION BY"])
         if result in ("table", "stream"):
@@ -178,8 +174,7 @@ class Continuous(Builder):
             unused = [text for text in scope.of_kind(kind) if all(text not in key.text for key in keys)]
             # A constant would be a position. Each of these differs from the other keys.
             other = f"CASE WHEN {scope.columns[0].text} IS NULL THEN {LITERALS[kind][len(keys)]} ELSE {scope.value(kind)} END"
-            text = self.dice.pick(unused or [other])
-            keys.append(Column(text if self.has_null_groups else f"COALESCE({text}, {LITERALS[kind][0]})", kind))
+            keys.append(Column(self.dice.pick(unused or [other]), kind))
         return keys
 
     def aggregate(self, source: Relation, kinds: list[str], may_have_sets: bool = False) -> Relation:
@@ -187,7 +182,7 @@ class Continuous(Builder):
         key = self.group_keys(scope, kinds)
         texts = [column.text for column in key]
         groups = self.grouping(texts, "that continue") if may_have_sets else f" GROUP BY {', '.join(texts)}" * bool(key)
-        is_plain = groups == f" GROUP BY {', '.join(texts)}"
+        is_plain = not key or groups == f" GROUP BY {', '.join(texts)}"
         having = self.dice.pick(["", "", " HAVING COUNT(*) > 1", " HAVING COUNT(*) % 3 <> 0"]) if is_plain else " HAVING COUNT(*) > 0"
         return self.select_table(key, random_aggregates(scope), f" FROM {scope.text}{scope.where()}{groups}{having}", 10)
 
@@ -200,7 +195,7 @@ class Continuous(Builder):
         key = self.group_keys(scope, kinds)
         groups = [column.text for column in key]
         where = scope.where()
-        grace = f", {GRACE}" if is_final and not source.is_sorted_by_time else ""
+        grace = f", {grace_of(source)}" if is_final else ""
         levada = f"{scope.text} WINDOW {window}{grace}){where}" + f" GROUP BY {', '.join(groups)}" * bool(groups) + " EMIT FINAL" * is_final
         rows = rows_with_windows(window, f"{scope.text}{where}", alias, source.clock, groups)
         rest = f" FROM «{levada}¦({rows}) {alias} GROUP BY {', '.join([*groups, 'WINDOWSTART', 'WINDOWEND'])}»"
@@ -215,7 +210,7 @@ class Continuous(Builder):
         whole = self.scope(source, alias)
         scope = Scope(dice, whole.text, dice.some(whole.columns, 2, 4), whole.size)
         clock = f"{alias}.{source.clock}"
-        grace = "" if source.is_sorted_by_time else f"« {GRACE}¦»"
+        grace = f"« {grace_of(source)}¦»"
         by_time = f"{scope.partition()}ORDER BY {clock}"
         complete = f"{by_time}, {scope.order(is_complete=True)}"
         form = dice.deal("OVER that continues", RANKS + EARLIER_VALUES + FRAME_VALUES + ROW_FRAMES + TIME_FRAMES)
@@ -271,6 +266,10 @@ class Continuous(Builder):
         kind = self.dice.deal("join on both keys", ["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"])
         rest = f" FROM {left.text} {kind} {right.text} ON {' AND '.join(f'{one.text} = {other.text}' for one, other in keys)}"
         return as_table(self.select(left.columns + right.columns, rest, first.size + second.size))
+
+
+def grace_of(source: Relation) -> str:
+    return "GRACE PERIOD 0 SECONDS" if source.is_sorted_by_time else GRACE
 
 
 def as_table(query: Relation) -> Relation:

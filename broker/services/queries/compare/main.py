@@ -33,7 +33,7 @@ from broker import Broker, Json, Refused, Result, Row
 BOUNDED_QUERIES = 500
 LIVE_QUERIES = 40
 PERSISTENT_QUERIES = 60
-PUSH_QUERIES = 12
+PUSH_QUERIES = 16
 # Over tables that change. All run once, and the first ones also as persistent or as push queries, in turns.
 CHANGING_QUERIES = 4 * len(changes.RELATIONS)
 CHANGING_CONTINUOUS_QUERIES = len(changes.RELATIONS)
@@ -141,12 +141,13 @@ class Round:
                 elif self.create(broker, name, queries[name]):
                     created.add(name)
 
-        database = timeline.load_duckdb()
+        current = timeline.load_duckdb(has_history=False)
+        history = timeline.load_duckdb(has_history=True)
         for name, query in queries.items():
-            once = self.run_once("changing tables, run once", name, query, broker, database)
+            once = self.run_once("changing tables, run once", name, query, broker, current)
             if once is None or name not in modes:
                 continue
-            expected = replace(once, rows=database.execute(for_duckdb(query.text)).fetchall())
+            expected = replace(once, rows=history.execute(for_duckdb(query.text)).fetchall())
             try:
                 if name in created:
                     # With `*`, the order of the stored columns counts too.
@@ -239,7 +240,11 @@ def follow(lines: Iterator[Json], expected: Result) -> Result:
     rows: dict[object, Row] = {}
     warnings = []
     idle_lines = 0
+    read = 0
     for number, line in enumerate(lines):
+        # Each write gives a progress line, also if it gives no row.
+        if line["type"] == "progress" and line["read"] > read:
+            read, idle_lines = line["read"], 0
         idle_lines = idle_lines + 1 if line["type"] == "progress" and line["lag"] == 0 else 0
         if line["type"] == "row":
             rows[line.get("key", number)] = tuple(line["row"][name] for name in expected.columns)

@@ -242,6 +242,7 @@ impl From<RunError> for QueryCause {
     fn from(error: RunError) -> Self {
         match error {
             RunError::TooLarge(detail) => Self::too_large(detail),
+            RunError::LostHistory(detail) => SqlError::invalid(Span::default(), detail).into(),
             RunError::Processor(error) => Self::Processor(error),
         }
     }

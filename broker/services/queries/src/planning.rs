@@ -78,6 +78,7 @@ fn plan_statement(
         idle_ms: request.idle_ms,
         now_ms: engine.now().0,
         is_live: statement.is_live,
+        is_stored: false,
         sampled_fields,
     };
     let planned = catalog::plan(engine, who, &image, statement, &settings)?;
@@ -85,7 +86,7 @@ fn plan_statement(
     if who.acts_for_ticket() {
         return Ok((planned, Vec::new()));
     }
-    let of_mirrors = mirrored_join_warnings(&planned.plan, &image, &|table| image.mirror_of(table).is_some());
+    let of_mirrors = mirrored_join_warnings(&planned.plan, &image);
     let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings(), &of_mirrors].concat();
     Ok((planned, warnings.into_iter().map(Warning::advice).collect()))
 }

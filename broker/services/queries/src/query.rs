@@ -283,7 +283,10 @@ impl Query {
         if self.run.has_had_several_subjects() {
             self.share.leave_subject();
         }
-        let needed = self.stages.memory_bytes() + self.results.memory_bytes() + self.fixed_bytes;
+        let mut needed = self.needed_bytes();
+        while needed > self.share.bytes_max() && self.stages.close_oldest_windows() {
+            needed = self.needed_bytes();
+        }
         if !self.may_keep_rows(needed) {
             self.drop_rows().await;
         }
@@ -303,7 +306,16 @@ impl Query {
             self.drop_rows().await;
             self.set_share(needed)?;
         }
+        while self.share.is_exceeded() && self.stages.close_oldest_windows() {
+            if self.set_share(self.needed_bytes()).is_ok() {
+                return Ok(());
+            }
+        }
         if self.share.is_exceeded() { counted } else { Ok(()) }
+    }
+
+    fn needed_bytes(&self) -> usize {
+        self.stages.memory_bytes() + self.results.memory_bytes() + self.fixed_bytes
     }
 
     /// A single viewer must not pay much for others that may never come.

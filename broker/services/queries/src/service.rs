@@ -102,7 +102,7 @@ impl QueryService {
             permits: PermitPool::new(queries_max, "queries of this node"),
             viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "subscribers of queries of this node"),
         });
-        service.processors.set_view_queries(Arc::<Self>::downgrade(&service));
+        service.processors.set_queries(Arc::<Self>::downgrade(&service));
         service.engine.set_table_keys(Arc::<Self>::downgrade(&service));
         service
     }

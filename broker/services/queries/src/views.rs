@@ -5,14 +5,15 @@ mod keyed_rows;
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hashbrown::HashSet;
 use levada_api::{SinkRow, SqlRequest};
 use levada_engine::FetchError;
 use levada_metadata::ProcessorSpec;
-use levada_model::Principal;
-use levada_processors::{FlawedValues, RowHasher, ViewError, ViewQueries, ViewVersion, ViewVersions};
+use levada_model::{MirrorName, Principal, TopicName};
+use levada_processors::{FlawedValues, NodeQueries, RowHasher, ViewError, ViewFuture, ViewVersion, ViewVersions};
 use levada_sql::ViewLayout;
 use levada_sql::syntax::parse_statements;
 use levada_threads::{CpuWork, boxed, run_for};
@@ -59,7 +60,18 @@ enum Replaced {
     Rows(Vec<Bytes>),
 }
 
-impl ViewQueries for QueryService {
+impl NodeQueries for QueryService {
+    fn wait_for_mirrors<'a>(&'a self, tables: &'a [TopicName], wait: Duration) -> ViewFuture<'a, Option<MirrorName>> {
+        Box::pin(async move {
+            let image = self.engine.image();
+            let paused = tables.iter().filter_map(|table| image.mirror_of(table)).find(|(_, mirror)| mirror.paused);
+            match paused {
+                Some((name, _)) => Some(name.clone()),
+                None => self.mirrors.wait(tables, wait).await.map(|lag| lag.mirror),
+            }
+        })
+    }
+
     fn open(self: Arc<Self>, owner: Principal, spec: Arc<ProcessorSpec>, hasher: RowHasher) -> Box<dyn ViewVersions> {
         Box::new(ViewQuery { service: self, owner, spec, hasher, open: None })
     }

@@ -44,5 +44,5 @@ pub use self::{
     gate::Gate,
     network::{Call, Calls, Effect, Noise, Process, RuleId, address},
     node::{Bench, Node, OpenNode, START},
-    simulation::{pass, simulate},
+    simulation::{pass, simulate, simulate_within},
 };

@@ -2,7 +2,9 @@
 
 use levada_engine::StartPosition;
 use levada_model::ProcessorName;
-use levada_processors::{Guarantee, OnError, ProcessorInfo, ProcessorSpec, ProcessorStep, SourceSpec, Then, to_spec};
+use levada_processors::{
+    Guarantee, OnError, ProcessorInfo, ProcessorSpec, ProcessorStep, SourceSpec, StatementChange, Then, to_spec,
+};
 use serde_json::{Value, json};
 
 use crate::calls::{me, name};
@@ -25,6 +27,7 @@ pub fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
         steps,
         operator: None,
         sink: name("out"),
+        keeps_null_keys: true,
         sink_format: None,
         on_error: OnError { attempts: 2, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,
@@ -61,4 +64,11 @@ pub async fn put(engine: &Node, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
 /// Creates or replaces the processor with this name.
 pub async fn put_as(engine: &Node, name: &str, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
     engine.processors.put_processor(&me(), &called(name), spec).await.expect("the processor is taken")
+}
+
+/// Stores the processor of most tests without the sink format that a new definition gets, as 0.4.0 did.
+pub async fn put_without_defaults(engine: &Node, spec: ProcessorSpec) {
+    let change = StatementChange { stages: vec![(called(P), spec.into())], ..StatementChange::default() };
+    let image = engine.processors.engine().image();
+    assert!(engine.processors.apply_statement(&me(), image.clone(), change).await.expect("the processor is taken"));
 }

@@ -29,6 +29,11 @@ impl FormatTime for SimulatedTime {
 
 /// Runs a test in a simulation. Time moves only when all tasks wait. The same seed gives the same run.
 pub fn simulate<T>(seed: u64, test: impl Future<Output = T>) -> T {
+    simulate_within(seed, TEST_TIME_MAX, test)
+}
+
+/// Like [`simulate`], for a test that needs more simulated time.
+pub fn simulate_within<T>(seed: u64, time_max: Duration, test: impl Future<Output = T>) -> T {
     let _simulation = Simulation::begin(seed);
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
     let begun = runtime.block_on(async { Instant::now() });
@@ -38,7 +43,7 @@ pub fn simulate<T>(seed: u64, test: impl Future<Output = T>) -> T {
     });
     let test = Box::pin(test);
     notice_panics();
-    let output = runtime.block_on(async { timeout(TEST_TIME_MAX, test).await.expect("the test ends") });
+    let output = runtime.block_on(async { timeout(time_max, test).await.expect("the test ends") });
     assert!(!HAS_PANICKED.get(), "a task has panicked");
     output
 }

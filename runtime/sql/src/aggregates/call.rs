@@ -14,7 +14,7 @@ use super::tail::Tails;
 use crate::expression::Bound;
 use crate::faults::{Fault, Faults};
 use crate::functions::{Aggregate, Statistic, with_texts};
-use crate::limits::SQL_VALUE_BYTES_MAX;
+use crate::limits::SQL_LIST_BYTES_MAX;
 use crate::mixed_kinds::{ValueUse, misplaced_of};
 use crate::scaled::Scaled;
 use crate::syntax::SortOrder;
@@ -198,6 +198,7 @@ impl AggregateCall {
         };
         let rule = &layout.lists[list];
         match change {
+            _ if state.lists[list].has_overflowed() => Ok(()),
             Change::Add => {
                 if self.is_extreme && item.may_be_time_in_text() && state.lists[list].misplaces_time(&item, rule)? {
                     warn_of_text_order(&self.label, &item, faults);
@@ -253,7 +254,10 @@ impl AggregateCall {
                 };
             }
             Parts::List(call) => {
-                let value = call.result(&state.lists[call.list], &layout.lists[call.list])?;
+                let Some(value) = call.result(&state.lists[call.list], &layout.lists[call.list])? else {
+                    faults.warn_of_long_list(&self.label);
+                    return Ok(Value::Null);
+                };
                 return faults.spend(value.size_bytes()).map(|()| value).map_err(|_| StateError::TooManyBytes);
             }
             Parts::Sums { statistic, count, sum, .. } => {
@@ -314,7 +318,18 @@ impl ListCall {
         Some(Value::Struct(names.into_iter().zip([Value::Bytes(key.into()), value]).collect()))
     }
 
-    fn result(&self, list: &ValueList, rule: &ListRule) -> Result<Value<'static>, StateError> {
+    /// Returns `None` if the list is too long.
+    fn result(&self, list: &ValueList, rule: &ListRule) -> Result<Option<Value<'static>>, StateError> {
+        if list.has_overflowed() {
+            return Ok(None);
+        }
+        match self.value_of(list, rule) {
+            Err(StateError::TooManyBytes) => Ok(None),
+            value => value.map(Some),
+        }
+    }
+
+    fn value_of(&self, list: &ValueList, rule: &ListRule) -> Result<Value<'static>, StateError> {
         let mut entries = (0..list.len()).map(|index| match list.get(index, rule)? {
             (count, Value::Struct(fields)) if !self.sort_keys.is_empty() => Ok((count, fields[1].1.clone())),
             entry => Ok(entry),
@@ -334,7 +349,7 @@ impl ListCall {
                     let count = if matches!(self.output, Output::Repeated(_)) { count } else { 1 };
                     let count = count.min((length - values.len()) as u64) as usize;
                     bytes = bytes.saturating_add(value.size_bytes().max(1).saturating_mul(count));
-                    if bytes > SQL_VALUE_BYTES_MAX {
+                    if bytes > SQL_LIST_BYTES_MAX {
                         return Err(StateError::TooManyBytes);
                     }
                     values.extend(std::iter::repeat_n(value.into_owned(), count));
@@ -368,7 +383,7 @@ impl Ending {
                         joined.push_str(separator);
                     }
                     joined.push_str(text);
-                    if joined.len() > SQL_VALUE_BYTES_MAX {
+                    if joined.len() > SQL_LIST_BYTES_MAX {
                         return Err(StateError::TooManyBytes);
                     }
                 }

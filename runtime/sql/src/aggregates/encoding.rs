@@ -3,7 +3,7 @@
 use levada_extension::ModuleCallError;
 use levada_model::varint;
 
-use crate::limits::{SQL_COLLECTED_VALUES_MAX, SQL_VALUE_BYTES_MAX};
+use crate::limits::SQL_VALUE_BYTES_MAX;
 
 /// Why an accumulator cannot be read or changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +11,6 @@ pub(crate) enum StateError {
     Damaged,
     /// A subtracted value is not there. The record that added it has failed.
     NotAdded,
-    TooManyValues,
     TooManyBytes,
     /// The accumulator has too many bytes of values that a call with entries would not keep in it.
     TooManyBytesWithoutEntries,
@@ -27,9 +26,6 @@ impl StateError {
                 failed(format!("the accumulator of {subject} is damaged or of another query: reset the query"))
             }
             Self::NotAdded => failed(format!("{subject} cannot subtract an old row, because that row was never added")),
-            Self::TooManyValues => too_large(&format!(
-                "{subject} would have more than {SQL_COLLECTED_VALUES_MAX} values: use smaller groups or windows, or TOPK"
-            )),
             Self::TooManyBytes => too_large(&format!(
                 "{subject} would keep more than {SQL_VALUE_BYTES_MAX} bytes: use smaller groups, windows or values"
             )),

@@ -15,6 +15,9 @@ use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::Value;
 
+/// The only item of a list that has overflowed. No value has an empty text.
+const OVERFLOWED: &[u8] = b"\0\n";
+
 /// The rule for which values a list keeps, and in which order.
 #[derive(Debug)]
 pub(super) struct ListRule {
@@ -50,8 +53,8 @@ pub(super) enum Keep {
     },
     First(usize),
     Last(usize),
-    /// One more value is an error.
-    AtMost(usize),
+    /// Keeps all values while they fit into the accumulator. Beyond that, the list [overflows](ValueList::overflow).
+    Fitting,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -72,6 +75,16 @@ impl ValueList {
     /// The number of the values of a sorted list, with those of its tail.
     pub(super) fn different(&self) -> u64 {
         self.len() as u64 + self.tail
+    }
+
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.bytes == OVERFLOWED
+    }
+
+    /// Gives up all values. The list takes no further ones, and its result is NULL.
+    pub(super) fn overflow(&mut self) {
+        *self = Self::default();
+        self.push(0, &[]);
     }
 
     /// The number and the value of the first item.
@@ -175,6 +188,10 @@ impl ValueList {
 
     /// The result has no tail.
     pub(super) fn merge(&mut self, later: &Self, rule: &ListRule) -> Result<(), StateError> {
+        if self.has_overflowed() || later.has_overflowed() {
+            self.overflow();
+            return Ok(());
+        }
         let earlier = std::mem::take(self);
         let mut a = 0;
         let mut b = 0;
@@ -302,9 +319,8 @@ impl ValueList {
         match rule.keep {
             Keep::First(count) if self.len() > count => self.remove(count..self.len()),
             Keep::Last(count) if self.len() > count => self.remove(0..self.len() - count),
-            Keep::AtMost(count) if self.len() > count => return Err(StateError::TooManyValues),
-            // Its values can still move to a tail. The state checks the size after that.
-            Keep::All { .. } => return Ok(()),
+            // Its values can still move to a tail, or it can overflow. The state checks the size after that.
+            Keep::All { .. } | Keep::Fitting => return Ok(()),
             _ => (),
         }
         if self.bytes.len() > SQL_VALUE_BYTES_MAX { Err(StateError::TooManyBytes) } else { Ok(()) }

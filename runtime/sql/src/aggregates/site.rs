@@ -13,7 +13,7 @@ use crate::expression::Bound;
 use crate::faults::excerpt;
 use crate::functions::{self, Aggregate, Statistic};
 use crate::intervals::INTERVAL;
-use crate::limits::SQL_COLLECTED_VALUES_MAX;
+use crate::limits::SQL_TOP_VALUES_MAX;
 use crate::syntax::{AggregateClauses, Expr, ExprKind, Name, SortOrder};
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
 use crate::value::Value;
@@ -251,7 +251,6 @@ impl CallSite<'_> {
     }
 
     fn list_shape(&mut self, is_keyed: bool, nulls: &mut Nulls) -> Result<(Order, Keep, Output), SqlError> {
-        const COLLECTED: Keep = Keep::AtMost(SQL_COLLECTED_VALUES_MAX);
         let function = self.function;
         let is_descending = matches!(
             function,
@@ -284,15 +283,14 @@ impl CallSite<'_> {
                 )
             }
             Aggregate::CollectList | Aggregate::ArrayAgg | Aggregate::JsonAgg | Aggregate::StringAgg => {
-                let keep = if function == Aggregate::CollectList { COLLECTED } else { Keep::AtMost(usize::MAX) };
                 match (self.clauses.is_distinct, is_keyed) {
-                    (true, _) => (sorted, keep, Output::Array(usize::MAX)),
-                    (false, true) => (counted, keep, Output::Repeated(usize::MAX)),
-                    (false, false) => (Order::Arrival, keep, Output::Array(usize::MAX)),
+                    (true, _) => (sorted, Keep::Fitting, Output::Array(usize::MAX)),
+                    (false, true) => (counted, Keep::Fitting, Output::Repeated(usize::MAX)),
+                    (false, false) => (Order::Arrival, Keep::Fitting, Output::Array(usize::MAX)),
                 }
             }
-            Aggregate::CollectSet => (sorted, COLLECTED, Output::Array(usize::MAX)),
-            Aggregate::Histogram => (counted, COLLECTED, Output::Counts),
+            Aggregate::CollectSet => (sorted, Keep::Fitting, Output::Array(usize::MAX)),
+            Aggregate::Histogram => (counted, Keep::Fitting, Output::Counts),
             Aggregate::Attr => (sorted, Keep::First(2), Output::Only),
             _ => (sorted, Keep::First(1), Output::First),
         })
@@ -362,7 +360,7 @@ impl CallSite<'_> {
 
     /// An argument that says how many values the result has.
     fn length(&mut self, index: usize) -> Result<usize, SqlError> {
-        const LENGTHS: RangeInclusive<i64> = 1..=SQL_COLLECTED_VALUES_MAX as i64;
+        const LENGTHS: RangeInclusive<i64> = 1..=SQL_TOP_VALUES_MAX as i64;
         match self.constant(index)? {
             Value::Int(length) if LENGTHS.contains(&length) => Ok(length as usize),
             _ => {

@@ -5,11 +5,11 @@ use std::num::NonZeroU64;
 use levada_extension::EntrySet;
 
 use super::encoding::{Reader, StateError, put, put_bytes};
-use super::list::{ListRule, ValueList};
+use super::list::{Keep, ListRule, ValueList};
 use super::split::Split;
 use super::sum::ExactSum;
 use super::tail::{GroupTails, Tails, WholeList, is_too_long};
-use crate::limits::SQL_VALUE_BYTES_MAX;
+use crate::limits::{SQL_LIST_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 
 /// The first byte of an accumulator has the version in its high bits, and flags in its low bits.
 const VERSION: u8 = 0x10;
@@ -115,8 +115,9 @@ impl GroupState {
         Ok(())
     }
 
-    /// Ends a change: it moves the cuts of splits to their ranks, and values to tails, where that is possible. Then it
-    /// fails if the lists together are too large, so that many aggregates cannot multiply the limit of one.
+    /// Ends a change: it moves the cuts of splits to their ranks, and values to tails, where that is possible. The
+    /// limit is for all lists together, so that many aggregates cannot multiply it. Beyond it, the longest lists
+    /// overflow, and if none can, the change fails.
     #[inline]
     pub(super) fn settle(&mut self, layout: &Layout, tails: &mut Tails<'_>) -> Result<(), StateError> {
         layout.splits.iter().try_for_each(|split| split.balance(self, layout, tails))?;
@@ -126,6 +127,12 @@ impl GroupState {
                 self.whole_list(index, layout, tails).shorten_head()?;
             }
             bytes += self.lists[index].stored_bytes();
+        }
+        while bytes > SQL_LIST_BYTES_MAX
+            && let Some(longest) = self.longest_fitting_list(layout)
+        {
+            bytes -= longest.stored_bytes();
+            longest.overflow();
         }
         if bytes > SQL_VALUE_BYTES_MAX { Err(self.too_large(layout)) } else { Ok(()) }
     }
@@ -172,6 +179,13 @@ impl GroupState {
             }
         }
         if reader.0.is_empty() { Ok(()) } else { Err(StateError::Damaged) }
+    }
+
+    #[cold]
+    fn longest_fitting_list(&mut self, layout: &Layout) -> Option<&mut ValueList> {
+        let lists = self.lists.iter_mut().zip(&layout.lists);
+        let fitting = lists.filter(|(list, rule)| rule.keep == Keep::Fitting && !list.has_overflowed());
+        fitting.map(|(list, _)| list).max_by_key(|list| list.stored_bytes())
     }
 
     #[cold]

@@ -259,26 +259,20 @@ fn the_error_of_a_module_is_no_limit_of_sql_whatever_it_says() {
 }
 
 #[test]
-fn a_group_beyond_a_limit_fails_the_call() {
-    let numbers: Vec<_> = (0..=1_000).collect();
+fn a_list_beyond_its_limit_is_null_and_the_count_continues() {
     let long = format!("\"{}\"", "a".repeat(100_000));
-    for call in ["COLLECT_LIST(x)", "COLLECT_SET(x)", "HISTOGRAM(x)"] {
-        let aggregator = aggregator("INT", call, false);
-        let full = fold(&aggregator, &[], &batch(0, &numbers[..1_000])).expect("it fits");
-        let error = fold(&aggregator, &[full], &batch(1_000, &numbers[1_000..])).expect_err("too many");
-        assert!(SqlAggregator::is_too_large(&error) && error.to_string().contains(call), "{error}");
-    }
     for call in ["COLLECT_LIST(x)", "STRING_AGG(x)", "ARRAY_AGG(x ORDER BY 1)"] {
-        let aggregator = aggregator("STRING", call, false);
-        let folded = fold(&aggregator, &[], &batch(0, &[&long; 11]));
-        let error = folded.and_then(|all| aggregator.result(&group(&[all], 0))).expect_err("too long");
-        assert!(SqlAggregator::is_too_large(&error), "{error}");
+        let aggregator = aggregator("STRING", &format!("{call} AS list, COUNT(*) AS n"), false);
+        let full = fold(&aggregator, &[], &batch(0, &[&long; 11])).expect("the list overflows");
+        let all = fold(&aggregator, &[full], &batch(11, &[&long])).expect("it takes further rows");
+        let rows = aggregator.result(&group(&[all], 0)).expect("a row");
+        assert_eq!(rows[0].as_deref(), Some(&br#"{"list":null,"n":12}"#[..]), "{call}");
     }
     let aggregator = aggregator("STRING", "COLLECT_LIST(x)", false);
     let values = [&[&*long; 9][..], &["null"; 20]].concat();
     let error = aggregator.fold(&group(&[], 29), &batch(0, &values), true).expect_err("too many results");
     assert!(error.to_string().contains("bytes at once"), "{error}");
-    let aggregator = self::aggregator("STRING", "COLLECT_LIST(x), LATEST_BY_OFFSET(x, 9)", false);
+    let aggregator = self::aggregator("STRING", "EARLIEST_BY_OFFSET(x, 9), LATEST_BY_OFFSET(x, 9)", false);
     let error = fold(&aggregator, &[], &batch(0, &[&long; 6])).expect_err("too long together");
     assert!(error.to_string().contains("the aggregates of a group would keep more"), "{error}");
 }

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use levada_api::{KeyFormatWord, RowFormat, SinkSchema};
+use levada_model::NULL_KEY;
 use levada_model::json::{self, Choice};
 
 use super::{UNDECODED, delimited, delimiter, encoded, invalid, is_frame, kafka};
@@ -14,9 +15,6 @@ use crate::faults::excerpt;
 use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::{Failure, Value, write_list, write_object};
-
-/// The key of a partition whose only value is NULL. It is no character, so no text has it.
-const NULL_KEY: &str = "\u{FFFE}";
 
 /// The columns of a key, and their format.
 #[derive(Clone, Debug, PartialEq)]
@@ -144,9 +142,14 @@ impl KeyLayout {
     /// Writes the key with these values. Returns false if there is none.
     pub(crate) fn write(&self, values: &[Value<'_>], out: &mut Vec<u8>) -> bool {
         match (self.format, values) {
-            (KeyFormatWord::None, _) | (_, [] | [Value::Null]) => return false,
-            (KeyFormatWord::Text, _) => write_text_key(values, out),
-            _ if !self.is_declared => write_text_key(values, out),
+            (KeyFormatWord::None, _) | (_, []) => return false,
+            (KeyFormatWord::Text, _) => write_partition_key(values, out),
+            _ if !self.is_declared => write_partition_key(values, out),
+            (KeyFormatWord::Kafka, [Value::Null]) if self.columns[0].1 == Type::String => {
+                write_partition_key(values, out)
+            }
+            // Each bit pattern of a number has a meaning.
+            (KeyFormatWord::Kafka, [Value::Null]) => return false,
             (KeyFormatWord::Kafka, _) => kafka::write(&values[0], &self.columns[0].1, out),
             (KeyFormatWord::Delimited, _) => {
                 delimited::write(&mut values.iter(), delimited::LineRole::Key, self.delimiter, out)
@@ -183,7 +186,7 @@ impl KeyLayout {
                 read_text_key(&text, types, &mut inner, doubts).map_err(describe)?;
                 values.extend(inner.into_iter().map(|value| -> Value<'a> { value.into_owned() }));
             }
-            KeyFormatWord::Kafka if self.is_declared => {
+            KeyFormatWord::Kafka if self.is_declared && key != NULL_KEY.as_bytes() => {
                 values.push(kafka::read(key, &self.columns[0].1, doubts).map_err(describe)?)
             }
             KeyFormatWord::Json if self.is_declared => self.read_json(key, values, doubts)?,
@@ -271,7 +274,8 @@ pub(crate) fn read_text_key<'a>(
     if types.len() == 1 {
         let ty = types.next().ok_or(NO_ARRAY)?;
         values.push(match (key, ty) {
-            (NULL_KEY, _) => Value::Null,
+            // A full join has a row with this key for each side, and the second one ends with a space.
+            _ if key.trim_ascii_end() == NULL_KEY => Value::Null,
             (_, Type::Json) => guess_json(key),
             _ => Value::read_text(key.into(), ty, doubts)?,
         });
@@ -293,7 +297,7 @@ pub(crate) fn write_text_key(values: &[Value<'_>], out: &mut Vec<u8>) {
     write_list(values.iter(), out, write_key_json);
 }
 
-/// Writes the key of a partition, which may be NULL, in the format `TEXT`.
+/// Writes the key of a group or a partition, which may be NULL, in the format `TEXT`.
 pub(crate) fn write_partition_key(values: &[Value<'_>], out: &mut Vec<u8>) {
     match values {
         [value] if value.is_null() => out.extend_from_slice(NULL_KEY.as_bytes()),
@@ -307,6 +311,7 @@ pub(crate) fn read_window(key: &[u8]) -> Result<(Cow<'_, str>, [i64; 2]), Failur
     let mut start = None;
     let mut end = None;
     let scanned = json::scan(key, &mut |member| match &*member.name() {
+        "key" if member.value == "null" => group = Some(NULL_KEY.into()),
         "key" => group = json::string(member.value),
         "window_start" => start = member.value.parse().ok(),
         "window_end" => end = member.value.parse().ok(),

@@ -1,7 +1,6 @@
 //! Plans each kind of query: builds its tree of relations and its stages. Not here: their sinks, and what `WITH` sets.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use levada_api::{EmitWord, KeyFormatWord, RowFormat};
@@ -52,16 +51,14 @@ pub(super) struct Planner<'a> {
     pub(super) sources: RefCell<Vec<QuerySource>>,
     /// The places of the joins that have `FOR SYSTEM_TIME AS OF`.
     pub(super) temporal_joins: RefCell<Vec<Span>>,
+    /// Whether the rows that are being built are inside an inner query with that clause.
+    pub(super) is_in_as_of: Cell<bool>,
     pub(super) notes: Notes,
     /// Set for the query of a ticket.
     pub(super) ticket: Option<TicketValues>,
     /// Whether a source of a ticket may get its selector from an equality with the bearer's rows, or from outside of
     /// its groups.
     pub(super) derives_selectors: bool,
-    /// The indexes of the tables that have a ticket's selector, and that a stream joins. They show their current rows.
-    pub(super) selected_tables: RefCell<BTreeSet<usize>>,
-    /// Whether these tables keep the rows of each record's time, because a later join needs a stream.
-    keeps_versions: bool,
     warnings: RefCell<Vec<String>>,
 }
 
@@ -92,19 +89,6 @@ pub(super) struct Tree {
     pub(super) warnings: Vec<String>,
 }
 
-/// Why a query has no tree.
-enum BuildError {
-    /// A join with `FOR SYSTEM_TIME AS OF` does not join a stream with a table.
-    LacksStream(SqlError),
-    Other(SqlError),
-}
-
-impl From<SqlError> for BuildError {
-    fn from(error: SqlError) -> Self {
-        Self::Other(error)
-    }
-}
-
 impl<'a> Planner<'a> {
     pub(super) fn new(catalog: &'a dyn Catalog, settings: &'a Settings<'a>, mode: Mode) -> Self {
         Self {
@@ -118,8 +102,7 @@ impl<'a> Planner<'a> {
             notes: Notes::default(),
             ticket: None,
             derives_selectors: false,
-            selected_tables: RefCell::default(),
-            keeps_versions: false,
+            is_in_as_of: Cell::new(false),
             warnings: RefCell::default(),
         }
     }
@@ -138,25 +121,15 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Notes a table with a selector whose rows of earlier times a stream would see. Such a row may have left the
-    /// customer since then.
-    pub(super) fn note_selected_table(&self, table: &Relation) {
-        if self.mode == Mode::Bounded && !self.keeps_versions {
-            self.selected_tables.borrow_mut().extend(table.sources());
-        }
-    }
-
     /// `target` has the columns of the declared stream that gets the rows.
     pub(super) fn tree(self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
-        self.build(query, wish, target)
-            .map_err(|(BuildError::LacksStream(error) | BuildError::Other(error))| error.or_at(query.span))
+        self.build(query, wish, target).map_err(|error| error.or_at(query.span))
     }
 
-    fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, BuildError> {
+    fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
         self.emits_final = query.emit.is_some_and(|emit| emit.0 == EmitWord::Final);
         self.wish = wish;
         self.ticket = self.settings.page_params.map(|page_params| TicketValues::new(query, page_params));
-        let known_tables = self.selected_tables.get_mut().len();
         let mut select = self.resolve(&Arc::new(query.clone()))?;
         select.add_partition_columns()?;
         target.map(|columns| select.fit_into(columns)).transpose()?;
@@ -169,18 +142,10 @@ impl<'a> Planner<'a> {
             Err(_) if self.notes.is_corrected.get() => return self.without_corrections().build(query, wish, target),
             relation => relation?,
         };
-        temporal::check_joins(&relation, &self).map_err(BuildError::LacksStream)?;
+        temporal::check_joins(&relation, &self)?;
         let mut memberships = Vec::new();
         if let Some(ticket) = &self.ticket {
-            let selected = ticket.select_first(&relation, &self);
-            // Only the whole tree shows which tables have a selector. Their joins are then built again.
-            if self.selected_tables.borrow().len() > known_tables {
-                return match self.again().build(query, wish, target) {
-                    Err(BuildError::LacksStream(_)) => self.with_versions().build(query, wish, target),
-                    tree => tree,
-                };
-            }
-            let Selected { rows, lists } = selected?;
+            let Selected { rows, lists } = ticket.select_first(&relation, &self)?;
             relation = rows;
             memberships.extend(lists.into_iter().map(|list| self.membership(list, query.span)));
         }
@@ -221,30 +186,11 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// A new planner for the same query, which knows the selected tables.
-    fn again(&self) -> Self {
-        let mut planner = Self {
-            derives_selectors: self.derives_selectors,
-            selected_tables: self.selected_tables.clone(),
-            ..Self::new(self.catalog, self.settings, self.mode)
-        };
-        planner.notes.forbids_corrections = self.notes.forbids_corrections;
-        planner
-    }
-
     /// A new planner that warns where this one has rewritten an expression to get PostgreSQL's result.
     fn without_corrections(&self) -> Self {
-        let mut planner = self.again();
+        let mut planner =
+            Self { derives_selectors: self.derives_selectors, ..Self::new(self.catalog, self.settings, self.mode) };
         planner.notes.forbids_corrections = true;
-        planner
-    }
-
-    /// A new planner for a query whose `FOR SYSTEM_TIME AS OF` cannot follow the current rows of a selected table.
-    fn with_versions(&self) -> Self {
-        let planner = Self { keeps_versions: true, selected_tables: RefCell::default(), ..self.again() };
-        let warning = "because of FOR SYSTEM_TIME AS OF, the table with a selector also gives the row of each record's \
-                       time, so the bearer keeps the records of a row that has left: write FOR CURRENT ROWS in its place";
-        planner.warn(warning.to_owned());
         planner
     }
 

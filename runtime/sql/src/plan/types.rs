@@ -48,6 +48,9 @@ pub struct Settings<'a> {
     pub now_ms: i64,
     /// Whether a bounded query gets a [`LivePlan`].
     pub is_live: bool,
+    /// Whether the statement is that of a stored query. If 0.4.0 has stored it without a grace period that it must now
+    /// state, it keeps the one that it had.
+    pub is_stored: bool,
     /// Each of the [`topics_to_sample`](super::topics_to_sample), with the fields of its last records.
     pub sampled_fields: &'a [(String, Vec<String>)],
 }

@@ -18,27 +18,19 @@ impl RowChain {
         self.into_objects(KeyEnd::Unchanged, GroupEnd::None)
     }
 
-    /// Ends it with JSON rows, and each output has the group key for these columns.
+    /// Ends it with JSON rows, and each output has the group key for these columns. Unless it `keeps_null`, a row
+    /// with NULL in one of them has no group.
     ///
     /// # Errors
     /// If a column does not exist.
-    pub fn into_groups(mut self, columns: &[String]) -> Result<RowProgram, SqlError> {
+    pub fn into_groups(mut self, columns: &[String], keeps_null: bool) -> Result<RowProgram, SqlError> {
         let keys = self.bind_names(columns)?;
         let slots = match &keys[..] {
             [key] if let Some(slot) = key.slot() => slot..slot + 1,
             _ => self.compute(keys),
         };
-        Ok(self.into_objects(KeyEnd::Unchanged, GroupEnd::Slots(slots)))
-    }
-
-    /// Like [`into_groups`](Self::into_groups), for the partitions of a rank or of `OVER`.
-    ///
-    /// # Errors
-    /// If a column does not exist.
-    pub fn into_partitions(mut self, columns: &[String]) -> Result<RowProgram, SqlError> {
-        let keys = self.bind_names(columns)?;
-        let slots = self.compute(keys);
-        Ok(self.into_objects(KeyEnd::Unchanged, GroupEnd::Partition(slots)))
+        let group = if keeps_null { GroupEnd::Partition(slots) } else { GroupEnd::Slots(slots) };
+        Ok(self.into_objects(KeyEnd::Unchanged, group))
     }
 
     /// Ends it with records in the formats of a sink.

@@ -8,7 +8,7 @@ use levada_model::{Offset, Timestamp};
 
 use super::program::{GroupEnd, ObjectPart, Operation, RowProgram, ValueEnd};
 use crate::expression::Node;
-use crate::formats::write_text_key;
+use crate::formats::write_partition_key;
 use crate::value::{Value, write_array};
 
 /// The rows of a batch, in the order of their records.
@@ -30,8 +30,6 @@ pub struct GroupRow {
     pub offset: Offset,
     /// The row's event time.
     pub timestamp: Timestamp,
-    /// The timestamp of its record in the log.
-    pub stored_at: Timestamp,
     /// The key of its group, which is UTF-8.
     pub key: Range<usize>,
     /// The input of the aggregates. A column that they do not read is NULL.
@@ -43,6 +41,8 @@ pub(super) struct GroupRowEnd {
     key: Vec<usize>,
     /// Whether the key is one array, and these are its elements.
     is_array: bool,
+    /// Whether NULL is a group.
+    keeps_null: bool,
     columns: Vec<Option<usize>>,
 }
 
@@ -54,7 +54,7 @@ impl RowProgram {
         if !self.reader.is_source {
             return;
         }
-        let GroupEnd::Slots(key) = &self.group else { return };
+        let (GroupEnd::Slots(key) | GroupEnd::Partition(key)) = &self.group else { return };
         let key: Vec<_> = key.clone().collect();
         let columns = names.iter().map(|name| name.map_or(Some(None), |name| self.slot_of(name).map(Some)));
         let Some(columns) = columns.collect::<Option<Vec<_>>>() else { return };
@@ -67,7 +67,9 @@ impl RowProgram {
             [slot] if !columns.contains(&Some(slot)) => self.replace_array(slot),
             _ => None,
         };
-        self.group_rows = Some(GroupRowEnd { is_array: elements.is_some(), key: elements.unwrap_or(key), columns });
+        let keeps_null = matches!(self.group, GroupEnd::Partition(_));
+        self.group_rows =
+            Some(GroupRowEnd { keeps_null, is_array: elements.is_some(), key: elements.unwrap_or(key), columns });
     }
 
     fn slot_of(&self, column: &str) -> Option<usize> {
@@ -117,9 +119,9 @@ impl GroupRowEnd {
         let mut values = self.key.iter().map(|slot| &slots[*slot]);
         match self.key[..] {
             _ if self.is_array => write_array(values, true, out),
-            _ if values.any(Value::is_null) => return false,
-            [first, ..] => write_text_key(&slots[first..][..self.key.len()], out),
-            [] => write_text_key(&[], out),
+            _ if !self.keeps_null && values.any(Value::is_null) => return false,
+            [first, ..] => write_partition_key(&slots[first..][..self.key.len()], out),
+            [] => write_partition_key(&[], out),
         }
         true
     }

@@ -3,11 +3,11 @@
 //! The operator compares keys as text. So both sides convert each part of the key to one type, in which equal values
 //! have one text.
 
-use levada_api::{JoinSide, ProcessorJoin, RowKindWord, WindowBoundWord};
+use levada_api::{JoinKindWord, JoinSide, ProcessorJoin, RowKindWord, WindowBoundWord};
 
 use super::calls::follow_steps;
 use super::chain::{Columns, RowChain};
-use super::program::{GroupEnd, KeyEnd, RowProgram};
+use super::program::{GroupEnd, KeyEnd, NullKey, RowProgram};
 use crate::binder::{Scope, bind};
 use crate::coercion::{Operand, comparison_type};
 use crate::conversion::Conversion;
@@ -23,6 +23,7 @@ pub struct RowJoin {
     /// The key expressions of the left and the right side. `None` means a table's own key.
     on: [Option<Vec<Expr>>; 2],
     window_keys: [Vec<WindowBoundWord>; 2],
+    null_keys: [NullKey; 2],
     key_types: Vec<Type>,
     columns: Columns,
 }
@@ -53,7 +54,15 @@ impl RowJoin {
         let named = [left.named, right.named].concat();
         let is_table = left.is_table && right.is_table;
         let key = if join.is_foreign_key() { left.key } else { None };
+        let null_keys = match join.kind {
+            _ if left_on.is_some() => [NullKey::Dropped; 2],
+            JoinKindWord::Inner => [NullKey::Dropped; 2],
+            JoinKindWord::Left => [NullKey::Kept, NullKey::Dropped],
+            JoinKindWord::Right => [NullKey::Dropped, NullKey::Kept],
+            JoinKindWord::Full => [NullKey::Kept, NullKey::Marked],
+        };
         Ok(Self {
+            null_keys,
             on: [left_on, right_on],
             window_keys: [join.left.window_key.clone(), join.right.window_key.clone()],
             key_types,
@@ -71,7 +80,7 @@ impl RowJoin {
             let bounds = self.window_keys[usize::from(is_right)].clone();
             let types =
                 own_key_types(&key, &bounds).zip(&self.key_types).map(|(from, to)| needed_type(from, to).cloned());
-            let group = GroupEnd::Key(types.collect(), bounds);
+            let group = GroupEnd::Key(types.collect(), bounds, self.null_keys[usize::from(is_right)]);
             chain.reader.key = Some(key);
             return Ok(chain.into_objects(KeyEnd::Unchanged, group));
         };

@@ -159,10 +159,21 @@ pub(super) enum ObjectPart {
 pub(super) enum GroupEnd {
     None,
     Slots(Range<usize>),
-    /// The slots of the partition key of a rank or `OVER`, where NULL is a group too.
+    /// The slots of a key that may have NULL.
     Partition(Range<usize>),
     /// The record's key columns and then these bounds of its window, each in this type if it needs another.
-    Key(Vec<Option<Type>>, Vec<WindowBoundWord>),
+    Key(Vec<Option<Type>>, Vec<WindowBoundWord>, NullKey),
+}
+
+/// The group of a table's row whose key has NULL, and so matches no row of the other side.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NullKey {
+    /// The row has no group.
+    Dropped,
+    /// The row has the group of its key, which no row of the other side has.
+    Kept,
+    /// The other side keeps such rows too, so this group ends with a space.
+    Marked,
 }
 
 impl Load {

@@ -15,7 +15,7 @@ use super::fields::FoundFields;
 use super::group_rows::GroupRow;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
 use super::program::{
-    ColumnSource, GroupEnd, KeyEnd, Load, Operation, Reader, RowProgram, Spread, ValueEnd, write_value,
+    ColumnSource, GroupEnd, KeyEnd, Load, NullKey, Operation, Reader, RowProgram, Spread, ValueEnd, write_value,
 };
 use crate::cast::expected;
 use crate::connect::{PAYLOAD, Payloads};
@@ -38,7 +38,6 @@ struct Input<'a> {
     offset: Offset,
     /// The record's event time, once it has been read.
     timestamp: Timestamp,
-    stored_at: Timestamp,
     key: Option<&'a [u8]>,
     /// The value, or `None` for a tombstone.
     value: Option<&'a [u8]>,
@@ -99,7 +98,7 @@ impl<'a> Run<'a> {
         let passed = program.steps.iter().map(|step| (*step, Vec::new())).collect();
         Self {
             program,
-            input: Input { offset: Offset(0), timestamp: now, stored_at: now, key: None, value: None },
+            input: Input { offset: Offset(0), timestamp: now, key: None, value: None },
             partition: 0,
             headers: Vec::new(),
             json: "null",
@@ -118,7 +117,7 @@ impl<'a> Run<'a> {
     pub(super) fn push_record(&mut self, record: &CallRecord<'a>) -> Result<(), MalformedRecord> {
         (self.partition, self.headers) = (record.partition.0.into(), record.headers()?);
         let CallRecord { offset, timestamp, key, value, .. } = *record;
-        self.push(Input { offset, timestamp, stored_at: timestamp, key, value });
+        self.push(Input { offset, timestamp, key, value });
         Ok(())
     }
 
@@ -261,10 +260,10 @@ impl<'a> Run<'a> {
         if let Some(end) = &self.program.group_rows
             && let Some(key) = self.outputs.part(|out| end.write_key(&self.slots, out))
         {
-            let Input { offset, timestamp, stored_at, .. } = self.input;
+            let Input { offset, timestamp, .. } = self.input;
             let columns = end.copy_columns(&self.slots, &mut self.outputs.values);
             self.outputs.other_bytes += row_bytes;
-            return self.outputs.group_rows.push(GroupRow { offset, timestamp, stored_at, key, columns });
+            return self.outputs.group_rows.push(GroupRow { offset, timestamp, key, columns });
         }
         self.write(true);
     }
@@ -447,7 +446,7 @@ impl<'a> Run<'a> {
         {
             warn_of_placeholder(&mut self.faults);
         }
-        if let GroupEnd::Key(types, bounds) = &program.group {
+        if let GroupEnd::Key(types, bounds, _) = &program.group {
             self.add_bounds(types.len() - bounds.len(), bounds);
             self.convert_key(types);
         }
@@ -456,10 +455,19 @@ impl<'a> Run<'a> {
             GroupEnd::Key(..) if !self.key_values.is_empty() => Some(&self.key_values[..]),
             _ => None,
         };
-        let keeps_null = matches!(program.group, GroupEnd::Partition(_));
-        let group = group.filter(|values| keeps_null || !values.iter().any(Value::is_null)).and_then(|values| {
+        let null_key = match program.group {
+            GroupEnd::Partition(_) => NullKey::Kept,
+            GroupEnd::Key(.., null_key) => null_key,
+            GroupEnd::None | GroupEnd::Slots(_) => NullKey::Dropped,
+        };
+        let has_null = group.is_some_and(|values| values.iter().any(Value::is_null));
+        let group = if has_null && null_key == NullKey::Dropped { None } else { group };
+        let group = group.and_then(|values| {
             self.outputs.part(|out| {
                 write_partition_key(values, out);
+                if has_null && null_key == NullKey::Marked {
+                    out.push(b' ');
+                }
                 true
             })
         });

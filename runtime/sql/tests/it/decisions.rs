@@ -162,8 +162,6 @@ fn explode_under_a_condition_gets_a_warning() {
 }
 
 #[test]
-fn the_warning_about_replaced_rows_names_what_keeps_them() {
-    let warnings = query("SELECT name FROM orders o JOIN customers c ON o.customer = c.id", &[]).warnings;
-    let [warning] = &warnings[..] else { panic!("{warnings:?}") };
-    assert!(warning.contains("min.compaction.lag.ms") && warning.contains("CREATE STREAM"), "{warning}");
+fn a_plain_join_that_runs_once_has_no_warning() {
+    assert_eq!(query("SELECT name FROM orders o JOIN customers c ON o.customer = c.id", &[]).warnings, [""; 0]);
 }

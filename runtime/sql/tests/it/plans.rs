@@ -120,11 +120,11 @@ fn results_have_their_names_types_and_keys() {
         ("SELECT shop, count FROM stock", "shop STRING, count INT"),
         ("SELECT * FROM hourly", "customer STRING KEY, n BIGINT, WINDOWSTART BIGINT, WINDOWEND BIGINT"),
         (
-            "SELECT o.id, c.id, name, ROWTIME FROM orders o JOIN customers c ON customer = c.id",
+            "SELECT o.id, c.id, name, ROWTIME FROM orders o JOIN customers c ON customer = c.id EMIT CHANGES",
             "o_id INT, c_id STRING KEY, name STRING, ROWTIME BIGINT",
         ),
         (
-            "SELECT c.id, o.customer FROM orders o LEFT JOIN customers c ON customer = c.id",
+            "SELECT c.id, o.customer FROM orders o LEFT JOIN customers c ON customer = c.id EMIT CHANGES",
             "id STRING, customer STRING KEY",
         ),
         (
@@ -230,16 +230,19 @@ fn a_push_query_begins_at_the_end_only_if_its_result_is_a_stream() {
 #[test]
 fn windows_and_properties_reach_the_stage_that_uses_them() {
     for (window, expected) in [
-        ("TUMBLING (SIZE 1 HOUR)", json!({"tumbling": {"size_ms": 3_600_000, "grace_ms": 82_800_000}})),
-        ("TUMBLING (SIZE 1 SECOND) EMIT FINAL", json!({"tumbling": {"size_ms": 1000, "grace_ms": 0}})),
-        ("SESSION (2 DAYS)", json!({"session": {"gap_ms": 172_800_000, "grace_ms": 0}})),
+        ("TUMBLING (SIZE 1 HOUR)", json!({"tumbling": {"size_ms": 3_600_000}})),
+        (
+            "TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS) EMIT FINAL",
+            json!({"tumbling": {"size_ms": 1000, "grace_ms": 0}}),
+        ),
+        ("SESSION (2 DAYS)", json!({"session": {"gap_ms": 172_800_000}})),
         (
             "SLIDING (SIZE 5 MILLISECONDS, GRACE PERIOD 1 MINUTE)",
             json!({"sliding": {"difference_ms": 5, "grace_ms": 60_000}}),
         ),
         (
             "HOPPING (SIZE 2 DAYS, ADVANCE BY 1 DAY)",
-            json!({"hopping": {"size_ms": 172_800_000, "advance_ms": 86_400_000, "grace_ms": 0}}),
+            json!({"hopping": {"size_ms": 172_800_000, "advance_ms": 86_400_000}}),
         ),
     ] {
         let text = format!("SELECT WINDOWEND, COUNT(*) FROM orders WINDOW {window}");
@@ -247,7 +250,7 @@ fn windows_and_properties_reach_the_stage_that_uses_them() {
     }
     let text = "CREATE TABLE t WITH (START='latest', IDLE='2 SECONDS', LATE_TOPIC='late', ON_ERROR='skip', TABLE_HISTORY='1 SECOND')
         AS SELECT city, SUM(total * 2) AS s FROM orders o JOIN customers c ON customer = c.id
-        WINDOW TUMBLING (SIZE 1 DAY, RETENTION 2 DAYS) GROUP BY city EMIT FINAL";
+        WINDOW TUMBLING (SIZE 1 DAY, RETENTION 2 DAYS, GRACE PERIOD 0 SECONDS) GROUP BY city EMIT FINAL";
     assert_documents(
         text,
         &json!({"/0/sources/0/start": "latest", "/0/join/history_ms": 1000, "/0/idle_ms": null, "/0/on_error/then": "skip",
@@ -317,7 +320,7 @@ fn a_join_has_its_stream_or_foreign_key_on_the_left_and_only_the_columns_that_ar
             "/0/steps": [{"select": {"where": "p_paid < o_total", "columns": "p_paid AS paid"}}]}),
     );
     assert_documents(
-        "SELECT count FROM stock s RIGHT JOIN orders o ON s.item = o.id AND s.shop = o.customer",
+        "SELECT count FROM stock s RIGHT JOIN orders o ON s.item = o.id AND s.shop = o.customer EMIT CHANGES",
         &json!({"/0/join/kind": "left", "/0/join/left/topic": "orders", "/0/join/left/on": "o_customer, o_id",
             "/0/join/right/on": null, "/0/join/right/steps/0/select/columns": "count AS s_count"}),
     );

@@ -27,7 +27,7 @@ fn groups(outcome: &RowOutcome) -> Vec<Option<&str>> {
 /// Ends a chain with group rows. The key is the column `k`.
 fn group_program(chain: RowChain, input: &str, calls: &str) -> RowProgram {
     let aggregates = AggregatePlan::of_document(&part(json!({"input": input, "calls": calls})), false).expect(calls);
-    let mut program = chain.into_groups(&["k".to_owned()]).expect("it has the column");
+    let mut program = chain.into_groups(&["k".to_owned()], false).expect("it has the column");
     program.give_group_rows(&aggregates.read_columns());
     program
 }
@@ -169,7 +169,7 @@ fn group_rows_have_only_the_columns_that_aggregates_read() {
     let outcome = run(&program, &records);
     assert_eq!(group_lines(&outcome), ["a=[null,1,null]", "a=[null,2,null]"]);
     let first = &outcome.group_rows.list[0];
-    assert_eq!((first.offset, first.stored_at, first.timestamp), (Offset(0), Timestamp(1_000), Timestamp(7)));
+    assert_eq!((first.offset, first.timestamp), (Offset(0), Timestamp(7)));
     assert_eq!(outcome.rejected.iter().map(|rejection| rejection.offset).collect::<Vec<_>>(), [Offset(1)]);
     assert_eq!(groups(&outcome), [None], "the caller counts the row without a group");
 }
@@ -201,7 +201,7 @@ fn equal_values_are_in_one_group() {
         (&[], [Some("[]"); 3]),
     ] {
         let columns: Vec<_> = columns.iter().map(ToString::to_string).collect();
-        let program = chain(&ProcessorRow::default(), "", "a, b").and_then(|chain| chain.into_groups(&columns));
+        let program = chain(&ProcessorRow::default(), "", "a, b").and_then(|chain| chain.into_groups(&columns, false));
         assert_eq!(groups(&run(&program.expect("valid"), &records)), expected);
     }
 }

@@ -1,13 +1,12 @@
 //! The *sweep* that keeps a changelog short. It writes each part and each entry again, some with each commit. Then the
 //! log before the sweep is not needed any more.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use levada_extension::EntrySet;
 
 use crate::inline::GroupKey;
-use crate::store::{Bounds, Group, ScanPlace, SetChange, Store, put_change, put_set_change};
+use crate::store::{Leave, ScanPlace, SetChange, Store, Values, put_change, put_set_change};
 
 #[derive(Clone, Debug)]
 pub(super) struct Sweep {
@@ -17,16 +16,9 @@ pub(super) struct Sweep {
     /// Parts that a later run has changed are in the log since the sweep began.
     last_old_run: u64,
     next: ScanPlace,
-    /// The group that it has written partly, and its next item.
-    inside: Option<(GroupKey, Item)>,
-}
-
-/// What a sweep writes of a group, in this order. Entries are found through their parts, so a sweep never keeps a
-/// dropped set.
-#[derive(Clone, Debug)]
-enum Item {
-    Part(Bounds),
-    Entry(EntrySet, Vec<u8>),
+    /// The set of the next part, and the key of its next entry. Entries are found through their parts, so a sweep never
+    /// keeps a dropped set.
+    inside: Option<(EntrySet, Vec<u8>)>,
 }
 
 impl Sweep {
@@ -34,74 +26,54 @@ impl Sweep {
         Self { first_block, bytes_before, last_old_run: store.committed_run(), next: ScanPlace::START, inside: None }
     }
 
-    /// Writes the next groups, and returns whether these were the last ones.
+    /// Writes the next parts and entries, and returns whether these were the last ones.
     pub(super) fn rewrite(&mut self, store: &Store, changes: &mut Vec<u8>, until_bytes: usize) -> bool {
+        let mut last_key = None::<GroupKey>;
         while !matches!(self.next, ScanPlace::End) && changes.len() <= until_bytes {
-            self.next = store.scan(&self.next.clone(), "", |group, slot| {
+            self.next = store.scan(&self.next, "", Values::Current, &mut |key, part| {
+                let inside = self.inside.take().filter(|(set, _)| Some(*set) == part.entries);
+                let first_key = inside.map(|(_, key)| key).unwrap_or_default();
                 if changes.len() > until_bytes {
-                    return Break(());
+                    self.inside = part.entries.map(|set| (set, first_key));
+                    return Break(Leave::Scan);
                 }
-                let inside = self.inside.take().filter(|(key, _)| *key == group.key);
-                let from = inside.map_or(Item::Part(Bounds::MIN), |(_, item)| item);
-                // A group of a join can have millions of parts. An evicted one is not divided, so that it is read only
-                // once.
-                let parts_until = if slot.is_some() { until_bytes } else { usize::MAX };
-                let mut flow = self.rewrite_parts(group, &from, changes, parts_until);
-                if flow.is_continue() {
-                    flow = rewrite_entries(store, group, &from, changes, until_bytes);
+                if part.run <= self.last_old_run && first_key.is_empty() {
+                    let has_key = last_key.replace(key.clone()).as_ref() != Some(key);
+                    put_change(changes, has_key.then(|| key.as_bytes()), part.bounds, Some(part));
                 }
-                flow.map_break(|item| self.inside = Some((group.key.clone(), item)))
+                let Some(set) = part.entries else { return Continue(()) };
+                rewrite_entries(store, set, &first_key, changes, until_bytes).map_break(|next_key| {
+                    self.inside = Some((set, next_key));
+                    Leave::Scan
+                })
             });
+        }
+        if self.inside.is_some() {
+            // A session keeps its set, but its next record can give it an earlier start.
+            self.next.repeat_end();
         }
         matches!(self.next, ScanPlace::End)
     }
-
-    /// Writes the old parts of a group. It checks each part: one changed part says nothing about the other parts of its
-    /// group.
-    fn rewrite_parts(
-        &self,
-        group: &Group,
-        from: &Item,
-        changes: &mut Vec<u8>,
-        until_bytes: usize,
-    ) -> ControlFlow<Item> {
-        let Item::Part(from) = from else { return Continue(()) };
-        let mut key = Some(group.key.as_bytes());
-        for part in group.parts.range(*from..Bounds::MAX).filter(|part| part.run <= self.last_old_run) {
-            if changes.len() > until_bytes {
-                return Break(Item::Part(part.bounds));
-            }
-            put_change(changes, key.take(), part.bounds, Some(part));
-        }
-        Continue(())
-    }
 }
 
-/// Writes the entries of a group's parts, in the order of their sets. Unlike the bounds of a session, its set never
-/// changes.
+/// Writes the entries of a set from a key on. Breaks with the key of the first entry that has no room. It writes at
+/// least one, so that the part before them is not written again.
 fn rewrite_entries(
     store: &Store,
-    group: &Group,
-    from: &Item,
+    set: EntrySet,
+    first_key: &[u8],
     changes: &mut Vec<u8>,
     until_bytes: usize,
-) -> ControlFlow<Item> {
-    for set in group.parts.iter().filter_map(|part| part.entries).collect::<BTreeSet<_>>() {
-        let first_key = match from {
-            Item::Entry(first, _) if set < *first => continue,
-            Item::Entry(first, key) if set == *first => &key[..],
-            _ => &[],
-        };
-        let mut flow = Continue(());
-        store.scan_entries(set, first_key, &mut |key, value| {
-            if changes.len() > until_bytes {
-                flow = Break(Item::Entry(set, key.to_vec()));
-                return Break(());
-            }
-            put_set_change(changes, set, SetChange::Entry(key, Some(value)));
-            Continue(())
-        });
-        flow?;
-    }
-    Continue(())
+) -> ControlFlow<Vec<u8>> {
+    let until_bytes = until_bytes.max(changes.len());
+    let mut flow = Continue(());
+    store.scan_entries(set, first_key, &mut |key, value| {
+        if changes.len() > until_bytes {
+            flow = Break(key.to_vec());
+            return Break(());
+        }
+        put_set_change(changes, set, SetChange::Entry(key, Some(value)));
+        Continue(())
+    });
+    flow
 }

@@ -223,6 +223,18 @@ impl<Time: ClockTime> TaskClock<Time> {
         true
     }
 
+    /// Notes a time that an operator task holds for a record, although [`note_record`](Self::note_record) has not asked
+    /// for that. The record's source does not count as having reached the time.
+    pub fn note_held(&mut self, time: Timestamp, task: PartitionIndex) {
+        let hold = &mut self.hold;
+        if hold.is_shared {
+            hold.reached = hold.reached.max(Some(time));
+            hold.add(time, PartitionIndex(0));
+        } else if !hold.tasks.is_empty() {
+            hold.add(time, task);
+        }
+    }
+
     /// Notes that a source has had records with a time, up to the position `next`. If the steps passed none of them,
     /// `dropped` is their latest time.
     pub fn note_activity(&mut self, source: usize, next: Offset, dropped: Option<Timestamp>) {

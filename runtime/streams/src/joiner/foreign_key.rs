@@ -22,7 +22,7 @@ impl Joiner<'_> {
     /// Adds a record of the left table.
     pub(super) fn add_referrer(&mut self, key: &str, foreign_key: Option<&str>, probe: Probe<'_>) {
         let slot = self.open(Side::Left.tag(), key);
-        let old_bounds = self.store.group(slot).parts.last().map(|part| part.bounds);
+        let old_bounds = self.store.load_last_part(slot).map(|part| part.bounds);
         if old_bounds.is_none() && probe.row.is_none() {
             return;
         }
@@ -31,7 +31,8 @@ impl Joiner<'_> {
         let right = foreign_key.map(|key| self.open(Side::Right.tag(), key));
         let old_right = self.follow_link(slot);
         if self.gives_changes() {
-            let [old_partner, partner] = [old_right, right].map(|slot| self.store.group(slot?).get(ROW));
+            old_right.into_iter().chain(right).for_each(|slot| self.store.load(slot, ROW.alone()));
+            let [old_partner, partner] = [old_right, right].map(|slot| self.store.part(slot?, ROW));
             let is_outer = Side::Left.is_outer(self.kind);
             if probe.row.is_some() && (partner.is_some() || is_outer) {
                 let pair = probe.pair(key, Side::Left, partner);
@@ -63,7 +64,7 @@ impl Joiner<'_> {
     /// Adds a record of the right table.
     pub(super) fn add_referenced(&mut self, key: &str, probe: Probe<'_>) {
         let slot = self.open(Side::Right.tag(), key);
-        if probe.row.is_none() && self.store.group(slot).get(ROW).is_none() {
+        if probe.row.is_none() && self.store.load_part(slot, ROW).is_none() {
             return;
         }
         self.set_row(slot, ROW, probe);
@@ -80,7 +81,7 @@ impl Joiner<'_> {
         probe: Probe<'_>,
     ) -> Option<Bounds> {
         let has_rows = probe.row.is_some() || Side::Left.is_outer(self.kind);
-        for referrer in self.store.group(slot).parts.range(referrers) {
+        for referrer in self.store.parts(slot, referrers) {
             if !self.has_room_for_pair() {
                 return Some(referrer.bounds);
             }
@@ -94,9 +95,8 @@ impl Joiner<'_> {
 
     /// Gives the current rows of the left rows that a group has.
     pub(super) fn list_referrers(&mut self, slot: Slot) {
-        let group = self.store.group(slot);
-        let (side, key) = Side::of_group(&group.key);
-        let row = group.get(ROW).cloned();
+        let (side, key) = Side::of_group(self.store.key(slot));
+        let row = self.store.part(slot, ROW).cloned();
         match (side, row, Side::Left.is_outer(self.kind)) {
             (Side::Left, Some(row), true) => self.outcome.pairs.push(Probe::stored(&row).pair(key, side, None)),
             (Side::Right, Some(row), _) => self.fan_out(slot, REFERRERS, Probe::stored(&row)),
@@ -112,7 +112,7 @@ impl Joiner<'_> {
 
     /// The right group that has the row of a left group, in memory.
     fn follow_link(&mut self, slot: Slot) -> Option<Slot> {
-        let link = self.store.group(slot).parts.last().filter(|part| part.bounds != ROW)?;
+        let link = self.store.load_last_part(slot).filter(|part| part.bounds != ROW)?;
         let key = str::from_utf8(link.accumulator.as_ref()?).ok()?;
         self.name.clear();
         self.name.extend([Side::Right.tag(), key]);

@@ -27,7 +27,7 @@ impl Joiner<'_> {
         // The part of a partner ends `before` after its own time.
         let partners = Bounds::ending_in(time.max(open_from)..time + after + before + 1);
         let other = self.find(side.other().tag(), key);
-        let other = other.filter(|slot| self.store.group(*slot).parts.range(partners.clone()).next().is_some());
+        let other = other.filter(|slot| self.store.load_first_part(*slot, partners.clone()).is_some());
         let is_unmatched = other.is_none() && side.is_outer(self.kind);
         if time + after >= open_from {
             let slot = self.open(side.tag(), key);
@@ -48,11 +48,10 @@ impl Joiner<'_> {
         partners: Range<Bounds>,
         probe: Probe<'_>,
     ) -> Option<Bounds> {
-        let group = self.store.group(slot);
-        let (side, key) = Side::of_group(&group.key);
+        let (side, key) = Side::of_group(self.store.key(slot));
         let mut matched = Vec::new();
         let mut rest = None;
-        for partner in group.parts.range(partners) {
+        for partner in self.store.parts(slot, partners) {
             if !self.has_room_for_pair() {
                 rest = Some(partner.bounds);
                 break;
@@ -73,10 +72,9 @@ impl Joiner<'_> {
             self.progress.finish_before(self.progress.open_from, &self.options.windows());
             return self.store.find_saved_end(self.progress.open_from);
         };
-        let group = self.store.group(slot);
-        let (side, key) = Side::of_group(&group.key);
+        let (side, key) = Side::of_group(self.store.key(slot));
         if side.is_outer(self.kind)
-            && let Some(part) = group.get(bounds).filter(|part| part.is_window)
+            && let Some(part) = self.store.part(slot, bounds).filter(|part| part.is_window)
         {
             self.outcome.pairs.push(Probe::stored(part).pair(key, side, None));
         }

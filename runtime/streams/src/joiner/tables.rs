@@ -10,7 +10,8 @@ impl Joiner<'_> {
     pub(super) fn add_to_table(&mut self, key: &str, probe: Probe<'_>) {
         let slot = self.open("", key);
         let bounds = bounds_of(Side::Right);
-        let old = self.store.group(slot).get(bounds);
+        self.store.load(slot, Bounds::ALL);
+        let old = self.store.part(slot, bounds);
         if old.is_none() && probe.row.is_none() {
             return;
         }
@@ -28,9 +29,9 @@ impl Joiner<'_> {
 
     pub(super) fn add_to_tables(&mut self, key: &str, side: Side, probe: Probe<'_>) {
         let slot = self.open("", key);
-        let group = self.store.group(slot);
-        let had_own = group.get(bounds_of(side)).is_some();
-        let other = group.get(bounds_of(side.other()));
+        self.store.load(slot, Bounds::ALL);
+        let had_own = self.store.part(slot, bounds_of(side)).is_some();
+        let other = self.store.part(slot, bounds_of(side.other()));
         if !had_own && probe.row.is_none() {
             return;
         }
@@ -47,12 +48,11 @@ impl Joiner<'_> {
 
     /// Gives the current row of a group, if it has one.
     pub(super) fn list_tables(&mut self, slot: Slot) {
-        let group = self.store.group(slot);
-        let [left, right] = [Side::Left, Side::Right].map(|side| group.get(bounds_of(side)));
+        let [left, right] = [Side::Left, Side::Right].map(|side| self.store.part(slot, bounds_of(side)));
         let kind = if self.shape().is_some() { self.kind } else { JoinKind::Right };
         if has_row(kind, Side::Left, left.is_some(), right.is_some()) {
             let probe = left.map_or(Probe { row: None, time: 0, record: None }, Probe::stored);
-            self.outcome.pairs.push(probe.pair(&group.key, Side::Left, right));
+            self.outcome.pairs.push(probe.pair(self.store.key(slot), Side::Left, right));
         }
     }
 

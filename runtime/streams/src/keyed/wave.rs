@@ -160,7 +160,7 @@ impl<'a> Wave<'a> {
     /// Begins again, with the same buffers.
     pub(super) fn clear(&mut self, options: WindowOptions, progress: &Progress) {
         self.times = Times {
-            grace_ms: options.grace_ms,
+            grace_ms: options.grace.event_time_ms(),
             ttl_ms: options.retention() - TIMER_BASE,
             due: progress.open_from - 1 - TIMER_BASE,
             gone_before: progress.gone_before,
@@ -179,14 +179,14 @@ impl<'a> Wave<'a> {
     }
 
     /// Adds the timer of a key, as a step.
-    pub(super) fn add_timer(&mut self, store: &Store, slot: Slot) {
+    pub(super) fn add_timer(&mut self, store: &mut Store, slot: Slot) {
         let key = self.add_key(store, slot);
         self.last_timer = self.keys[key].stored;
         self.steps += 1;
     }
 
     /// Adds the record of the run with this index.
-    pub(super) fn add_record(&mut self, store: &Store, slot: Slot, index: usize) {
+    pub(super) fn add_record(&mut self, store: &mut Store, slot: Slot, index: usize) {
         let record = &self.records[index];
         let due = self.times.due.max(record.advances_to.min(record.time).0 - self.times.grace_ms);
         if !record.is_held {
@@ -197,7 +197,7 @@ impl<'a> Wave<'a> {
     }
 
     /// Adds a waiting record of the key with this slot, as a step.
-    pub(super) fn add_due_record(&mut self, store: &Store, slot: Slot, waited: DueRecord) {
+    pub(super) fn add_due_record(&mut self, store: &mut Store, slot: Slot, waited: DueRecord) {
         let due = waited.bounds.end - TIMER_BASE;
         let index = self.due_records.len();
         let time = waited.record.time;
@@ -208,7 +208,7 @@ impl<'a> Wave<'a> {
         self.add_input(store, slot, Input { index, item_index, time, due, next: None });
     }
 
-    fn add_input(&mut self, store: &Store, slot: Slot, input: Input) {
+    fn add_input(&mut self, store: &mut Store, slot: Slot, input: Input) {
         let found = self.by_slot.find(hash(slot), |key| self.keys[*key].slot == slot).copied();
         let key = found.unwrap_or_else(|| self.add_key(store, slot));
         let key = &mut self.keys[key];
@@ -223,13 +223,14 @@ impl<'a> Wave<'a> {
         self.inputs.push(input);
     }
 
-    fn add_key(&mut self, store: &Store, slot: Slot) -> usize {
-        let group = store.group(slot);
+    fn add_key(&mut self, store: &mut Store, slot: Slot) -> usize {
+        store.load(slot, Bounds::ALL);
+        let name = store.key(slot);
         let index = self.keys.len();
-        let part = group.parts.iter().rfind(|part| !part.bounds.is_waiting_record());
-        self.bytes += group.key.len() + part.map_or(0, GroupPart::size);
+        let part = store.parts(slot, Bounds::ALL).rfind(|part| !part.bounds.is_waiting_record());
+        self.bytes += name.len() + part.map_or(0, GroupPart::size);
         self.keys.push(Key {
-            name: group.key.clone(),
+            name: name.clone(),
             slot,
             stored: part.map(|part| part.bounds),
             state: part.and_then(GroupPart::state).cloned(),

@@ -8,11 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::Operator;
 use crate::change_log::LogExtent;
 use crate::file::{FileError, StateFile};
-use crate::inline::GroupKey;
 use crate::state::Progress;
 
 /// A file of another format is dropped, since the changelog has the state. So a new format needs no migration.
-const FILE_FORMAT: u32 = 1;
+const FILE_FORMAT: u32 = 2;
 
 /// What a checkpoint has beside the groups and entries.
 #[derive(Serialize, Deserialize)]
@@ -44,11 +43,13 @@ impl Operator {
     /// # Errors
     /// If the file fails, or has no checkpoint for this kind of operator. The operator is then unusable.
     pub fn start_from(&mut self, file: Arc<dyn StateFile>) -> Result<Bytes, FileError> {
-        let head = serde_json::from_slice::<CheckpointHead>(&self.store.start_from(file)?).ok();
+        self.store.set_file(file);
+        let head = serde_json::from_slice::<CheckpointHead>(&self.store.operator_head()?).ok();
         let Some(head) = head.filter(|head| head.format == FILE_FORMAT && head.log.store == self.log.extent.store)
         else {
-            return Err(FileError::Failed("it has an unknown format".to_owned()));
+            return Err(FileError::Failed("it has the format of another release".to_owned()));
         };
+        self.store.start_from_file()?;
         self.log.extent = head.log;
         self.store.commit(head.progress.gone_before);
         self.continue_from(head.progress);
@@ -80,7 +81,7 @@ impl Operator {
         self.store.evict(bytes)
     }
 
-    /// An estimate of the memory that the state in the file would need, without the groups that are in memory.
+    /// An estimate of the memory that the state in the file would need, without the parts that are in memory.
     pub fn evicted_bytes(&self) -> usize {
         self.store.evicted_bytes()
     }
@@ -88,11 +89,6 @@ impl Operator {
     /// An estimate of the committed memory that only a checkpoint can free.
     pub fn unsaved_bytes(&self) -> usize {
         self.store.unsaved_bytes()
-    }
-
-    /// The key and the memory of the largest group that the last checkpoint has written. Its entries do not count.
-    pub fn largest_saved_group(&self) -> Option<(&GroupKey, usize)> {
-        self.store.largest_saved_group()
     }
 
     /// Whether the file has expired parts or dropped entries, which the next checkpoints remove.

@@ -6,13 +6,15 @@ use crate::file::FileError;
 use crate::state::Progress;
 
 impl Operator {
-    /// Whether a commit has anything to do. Idle time counts only if it has closed or removed a window.
+    /// Whether a commit has anything to do. A little idle time counts only if it has closed or removed a window.
     pub fn has_changes(&self) -> bool {
         let now = &self.progress;
         let then = &self.committed;
         self.store.changed().len() > 0
             || (now.last_record, now.state_version) != (then.last_record, then.state_version)
             || now.fan_out != then.fan_out
+            || (&now.day, now.history) != (&then.day, then.history)
+            || self.has_idle_progress
             || (now != then && then.next_end(now.open_from, &self.options, &self.store).is_some())
             || self.store.ending_from(0).next().is_some_and(|(bounds, _)| bounds.end < now.gone_before)
             || (now.gone_before > then.gone_before && self.store.has_saved_end_before(now.gone_before))
@@ -89,6 +91,8 @@ impl Operator {
     }
 
     pub(super) fn continue_from(&mut self, committed: Progress) {
+        self.has_idle_progress = false;
+        self.owed.begin_run();
         (self.progress, self.before_run, self.committed) = (committed.clone(), committed.clone(), committed);
     }
 }

@@ -1,6 +1,7 @@
 //! Converts the accumulators of an operator for a new version of its aggregator.
 
-use std::ops::ControlFlow::{Break, Continue};
+use std::iter;
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, ModuleCallError};
@@ -9,7 +10,7 @@ use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 use super::Operator;
 use crate::calls::{Caller, with_key};
 use crate::inline::GroupKey;
-use crate::store::{Group, GroupPart, KeyQueue, ScanPlace, Selection};
+use crate::store::{Bounds, GroupPart, KeyQueue, Leave, ScanPlace, Selection, Values};
 use crate::types::{Calls, ProcessError};
 
 /// Accumulators that a migration converts together.
@@ -18,8 +19,10 @@ const MIGRATION_PARTS: usize = 1_000;
 /// How far a migration is.
 #[derive(Default)]
 pub struct MigrationCursor {
-    /// The last key that is converted.
+    /// The last key that the queue has given.
     after: Option<GroupKey>,
+    /// The first part of that key that is not converted, if there is one.
+    inside: Option<Bounds>,
     /// The following groups. It is computed again when it is missing.
     queue: Option<KeyQueue>,
 }
@@ -48,13 +51,7 @@ impl Operator {
         let mut cursor = ScanPlace::START;
         while !matches!(cursor, ScanPlace::End) {
             let mut portion = Portion::default();
-            cursor = self.store.scan(&cursor, "", |group, _| {
-                if portion.is_full() {
-                    return Break(());
-                }
-                portion.add(group);
-                Continue(())
-            });
+            cursor = self.store.scan(&cursor, "", Values::Current, &mut |key, part| portion.add(key, part));
             self.store.check_file()?;
             portion.convert(new, from_version)?;
             match portion.convert(Calls { aggregator: old, ..new }, version) {
@@ -86,26 +83,39 @@ impl Operator {
         let queue = cursor.queue.take();
         let mut queue =
             queue.unwrap_or_else(|| KeyQueue::new(&mut self.store, Selection::All, cursor.after.as_deref()));
+        let mut inside = cursor.inside;
         loop {
-            self.migrate_next(new, from_version, &mut queue).inspect_err(|_| self.undo())?;
-            if queue.is_empty() {
+            self.migrate_next(new, from_version, &mut queue, &mut inside).inspect_err(|_| self.undo())?;
+            if queue.is_empty() && inside.is_none() {
                 self.progress.state_version = Some(version);
                 return Ok(true);
             }
             if self.uncommitted_bytes() >= bytes_max {
-                *cursor = MigrationCursor { after: queue.after().cloned(), queue: Some(queue) };
+                *cursor = MigrationCursor { after: queue.after().cloned(), inside, queue: Some(queue) };
                 return Ok(false);
             }
         }
     }
 
-    /// Converts the next groups.
-    fn migrate_next(&mut self, new: Calls<'_>, from_version: u32, queue: &mut KeyQueue) -> Result<(), ModuleCallError> {
+    /// Converts the next parts.
+    fn migrate_next(
+        &mut self,
+        new: Calls<'_>,
+        from_version: u32,
+        queue: &mut KeyQueue,
+        inside: &mut Option<Bounds>,
+    ) -> Result<(), ModuleCallError> {
         let mut portion = Portion::default();
-        while !portion.is_full()
-            && let Some((_, slot)) = queue.pop(&mut self.store)
-        {
-            portion.add(self.store.group(slot));
+        while !portion.is_full() {
+            let (from, slot) = match inside.zip(queue.after().cloned()) {
+                Some((from, key)) => (from, self.store.open(&key, iter::empty())),
+                None if let Some(next) = queue.pop(&mut self.store) => next,
+                None => break,
+            };
+            let page = self.store.load_page(slot, from..Bounds::MAX);
+            let key = self.store.key(slot);
+            let left_out = self.store.parts(slot, page.clone()).find(|part| portion.add(key, part).is_break());
+            *inside = Some(left_out.map_or(page.end, |part| part.bounds)).filter(|next| *next < Bounds::MAX);
         }
         self.store.check_file()?;
         portion.convert(new, from_version)?;
@@ -121,11 +131,16 @@ impl Portion {
         self.parts.len() >= MIGRATION_PARTS || self.bytes >= WINDOW_PLAN_BYTES_MAX
     }
 
-    fn add(&mut self, group: &Group) {
-        for part in group.parts.iter().filter(|part| part.accumulator.is_some() && !part.bounds.is_waiting_record()) {
-            self.parts.push((group.key.clone(), part.clone()));
+    /// Takes a part if it has room.
+    fn add(&mut self, key: &GroupKey, part: &GroupPart) -> ControlFlow<Leave> {
+        if self.is_full() {
+            return Break(Leave::Scan);
+        }
+        if part.accumulator.is_some() && !part.bounds.is_waiting_record() {
+            self.parts.push((key.clone(), part.clone()));
             self.bytes += part.size();
         }
+        Continue(())
     }
 
     fn convert(&mut self, calls: Calls<'_>, from_version: u32) -> Result<(), ModuleCallError> {

@@ -19,8 +19,11 @@ impl Planner<'_> {
     /// `may_end_plan` is false if the next record has the same offset.
     pub(super) fn add_to_session(&mut self, input: Input, gap: i64, may_end_plan: bool) -> Vec<GroupWindow> {
         let Input { slot, time, .. } = input;
-        let group = self.store.group(slot);
-        let open = group.ending_in((time - gap).max(self.progress.open_from)..i64::MAX);
+        // Open sessions are more than a gap apart, so a record joins at most two of them.
+        let later = Bounds::ending_in((time - gap).max(self.progress.open_from)..i64::MAX);
+        let loaded = self.store.load_first(slot, later, 2);
+        let key = self.store.key(slot);
+        let open = self.store.parts(slot, loaded);
         let joined: Vec<&GroupPart> = open.take_while(|session| session.bounds.start <= time + gap).collect();
         let bounds = Bounds {
             start: joined.first().map_or(time, |first| first.bounds.start.min(time)),
@@ -33,11 +36,11 @@ impl Planner<'_> {
             let sessions: Vec<_> = joined.iter().map(|session| session.bounds).collect();
             let in_steps = may_end_plan && joined.iter().filter(|session| session.entries.is_some()).count() == 2;
             let handles = joined.iter().filter_map(|session| session.handle(&mut self.plan)).collect();
-            let planned = self.plan.merge_sessions(&group.key, handles, in_steps);
+            let planned = self.plan.merge_sessions(key, handles, in_steps);
             let origin = joined.iter().fold(Origin::NONE, |origin, session| origin.union(session.origin));
             let mut merged = GroupPart { origin, planned, is_window: !in_steps, ..GroupPart::empty(bounds) };
             if in_steps {
-                let group = String::from(&*group.key);
+                let group = String::from(&**key);
                 self.progress.merge = Some(Box::new(SessionMerge { group, sessions, bounds, next_key: Bytes::new() }));
             } else {
                 merged.entries = joined.iter().find_map(|session| session.entries);
@@ -53,11 +56,11 @@ impl Planner<'_> {
     /// accumulators.
     pub(super) fn continue_merge(&mut self, merge: SessionMerge) -> Result<(), ModuleCallError> {
         let slot = self.store.open(&merge.group, iter::empty());
-        let group = self.store.group(slot);
-        let (Some(mut merged), Some(aggregator)) = (group.get(merge.bounds).cloned(), self.entry_aggregator) else {
+        let merged = self.store.load_part(slot, merge.bounds).cloned();
+        let Some((mut merged, aggregator)) = merged.zip(self.entry_aggregator) else {
             return Err(ModuleCallError::Failed { reason: "two sessions cannot be merged any more".to_owned() });
         };
-        let mut sets = merge.sessions.iter().filter_map(|bounds| group.get(*bounds)?.entries);
+        let mut sets = merge.sessions.iter().filter_map(|bounds| self.store.load_part(slot, *bounds)?.entries);
         if let Some(source) = sets.find(|set| Some(*set) != merged.entries) {
             let mut calls = EntryCalls { aggregator, entries: &mut self.store.entries(&mut self.progress.sequence) };
             let before = merged.accumulator.as_deref().unwrap_or_default();
@@ -82,11 +85,11 @@ impl Planner<'_> {
     /// Removes sessions that are merged, and plans their tombstones.
     fn remove_sessions(&mut self, slot: Slot, sessions: &[Bounds]) {
         for bounds in sessions {
-            let group = self.store.group(slot);
+            self.store.load(slot, bounds.alone());
             if self.options.emit == Emit::Changes
-                && let Some(old) = group.get(*bounds)
+                && let Some(old) = self.store.part(slot, *bounds)
             {
-                self.plan.add_row(&group.key, bounds.window(), bounds.end, None);
+                self.plan.add_row(self.store.key(slot), bounds.window(), bounds.end, None);
                 self.sink.iter_mut().for_each(|sink| sink.add_row(slot, old));
             }
             self.store.remove(slot, *bounds);

@@ -31,6 +31,14 @@ impl SinkChanges {
         self.sources.remove(index);
     }
 
+    /// Replaces the tombstones of an aggregate without groups by its row for no records. Its group then stays.
+    pub(crate) fn fill_emptied(&mut self, rows: &mut [Row], empty: &Row) {
+        self.emptied.clear();
+        for row in rows.iter_mut().filter(|row| row.value.is_none() && row.accumulator.is_empty()) {
+            row.value.clone_from(&empty.value);
+        }
+    }
+
     /// Drops the needless tombstones among the rows, and removes empty groups.
     pub(crate) fn apply(self, store: &mut Store, rows: &mut Vec<Row>) {
         // Sessions that the plan has merged are not in the store any more.
@@ -44,7 +52,7 @@ impl SinkChanges {
                 return true;
             }
             let has_value = row.value.is_some();
-            let was_in_sink = match store.group(slot).get(bounds).map(|part| part.is_in_sink) {
+            let was_in_sink = match store.part(slot, bounds).map(|part| part.is_in_sink) {
                 Some(is_in_sink) if is_in_sink == has_value => is_in_sink,
                 Some(_) => mem::replace(&mut store.edit(slot, bounds).1.is_in_sink, has_value),
                 None => merged.insert((slot, bounds), has_value).unwrap_or(before_plan),
@@ -52,7 +60,7 @@ impl SinkChanges {
             has_value || was_in_sink
         });
         for slot in self.emptied {
-            if store.group(slot).get(Bounds::ENDLESS).is_some_and(|part| part.row_count == 0 && !part.is_in_sink) {
+            if store.part(slot, Bounds::ENDLESS).is_some_and(|part| part.row_count == 0 && !part.is_in_sink) {
                 store.remove(slot, Bounds::ENDLESS);
             }
         }

@@ -11,7 +11,7 @@ use levada_extension::{GroupWindow, ModuleCallError, merge_into_ranges};
 use levada_model::limits::{WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
 
 use super::{Input, Planner, note_order};
-use crate::store::{Bounds, Group, GroupPart, Origin, Slot};
+use crate::store::{Bounds, GroupPart, Origin, Slot, Store};
 use crate::types::Emit;
 
 /// The limit on the deferred sliding windows that one record may change. One plan has them all in memory.
@@ -41,12 +41,12 @@ impl DeferredFolds {
         self.closed.push((slot, bounds));
     }
 
-    fn add_record(&mut self, input: Input, ends: Range<i64>, group: &Group) {
+    fn add_record(&mut self, input: Input, ends: Range<i64>, store: &Store) {
         let last = self.last_ends.insert(input.slot, ends.clone()).unwrap_or_default();
         if !self.records.is_empty() {
-            let shared = group.count_ending_in(ends.start.max(last.start)..ends.end.min(last.end));
+            let shared = store.count_ending_in(input.slot, ends.start.max(last.start)..ends.end.min(last.end));
             // A record creates up to two parts, which may be among the shared ones.
-            self.part_count += group.count_ending_in(ends.clone()) - shared + 2;
+            self.part_count += store.count_ending_in(input.slot, ends.clone()) - shared + 2;
         }
         self.records.push((input, ends));
     }
@@ -65,12 +65,15 @@ impl Planner<'_> {
         let enters = input.time.max(difference);
         let leaves = input.time + difference + 1;
         let mut late = Vec::new();
+        if leaves > open_from {
+            self.store.load(slot, Bounds::ending_in(enters - difference..leaves + 1));
+        }
         if enters < open_from {
             late.extend(Bounds { start: enters - difference, end: enters }.window());
             if leaves <= open_from {
                 return Ok(late);
             }
-            let closed = self.store.group(slot).ending_in(enters + 1..open_from);
+            let closed = self.store.ending_in(slot, enters + 1..open_from);
             late.extend(closed.filter(|part| part.is_window).filter_map(|part| part.bounds.window()));
         }
         // Closed windows never change. A late record enters a part without a row, from which later windows get it.
@@ -78,7 +81,7 @@ impl Planner<'_> {
         self.split_sliding(slot, Bounds { start: first - difference, end: first }, first == enters);
         let after = Bounds { start: leaves - difference, end: leaves };
         let is_new = self.split_sliding(slot, after, true);
-        let count = self.store.group(slot).count_ending_in(first..leaves);
+        let count = self.store.count_ending_in(slot, first..leaves);
         let windows_max =
             if self.deferred.is_some() { DEFERRED_WINDOWS_PER_RECORD_MAX } else { WINDOWS_PER_RECORD_MAX };
         if count > windows_max {
@@ -89,15 +92,14 @@ impl Planner<'_> {
             return Err(ModuleCallError::Failed { reason });
         }
         if let Some(deferred) = &mut self.deferred {
-            let group = self.store.group(slot);
-            if let Some(last) = group.ending_in(first..leaves).next_back() {
+            if let Some(last) = self.store.ending_in(slot, first..leaves).next_back() {
                 note_order(self.kind, &mut self.outcome, input, last);
             }
-            deferred.add_record(input, first..leaves, group);
+            deferred.add_record(input, first..leaves, self.store);
             return Ok(late);
         }
         let mut covering = Vec::with_capacity(count);
-        self.store.group(slot).ending_in(first..leaves).for_each(|part| covering.push(part.bounds));
+        self.store.ending_in(slot, first..leaves).for_each(|part| covering.push(part.bounds));
         for bounds in covering {
             self.fold(input, bounds);
         }
@@ -109,7 +111,7 @@ impl Planner<'_> {
 
     /// Creates a part of sliding windows if it is missing. Returns whether there is a new window.
     fn split_sliding(&mut self, slot: Slot, bounds: Bounds, is_window: bool) -> bool {
-        let part = match self.store.group(slot).ending_in(bounds.start..bounds.end + 1).next_back() {
+        let part = match self.store.ending_in(slot, bounds.start..bounds.end + 1).next_back() {
             Some(same) if same.bounds == bounds && (same.is_window || !is_window) => return false,
             Some(before) => before.clone(),
             None => GroupPart::empty(bounds),
@@ -148,7 +150,7 @@ impl Planner<'_> {
         for of_group in ranges.chunk_by(|one, next| one.0 == next.0) {
             let mut done = i64::MIN;
             for &(slot, start, end) in of_group {
-                parts.extend(self.store.group(slot).ending_in(start.max(done)..end).map(|part| (slot, part.bounds)));
+                parts.extend(self.store.ending_in(slot, start.max(done)..end).map(|part| (slot, part.bounds)));
                 done = done.max(end);
             }
         }

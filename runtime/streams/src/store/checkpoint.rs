@@ -2,6 +2,7 @@
 //! (`levada_processors`).
 
 use std::ops::ControlFlow::{Break, Continue};
+use std::ops::Range;
 use std::sync::Arc;
 
 use levada_extension::EntrySet;
@@ -10,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::cache::{Size, Standing};
 use super::compact::put_part;
 use super::entries::Layer;
-use super::saved::{OPERATOR_HEAD, STORE_HEAD, end_key, entry_key, group_key, key_after, split_entry_key};
-use super::{Bounds, GroupPart, Slot, Store};
+use super::saved::{OPERATOR_HEAD, STORE_HEAD, end_key, entry_key, key_after, part_key, split_entry_key};
+use super::{Bounds, GROUP_BYTES, GroupPart, PART_BYTES, Slot, Store};
 use crate::file::{FileError, FileWriter, StateFile};
 use crate::inline::GroupKey;
 
@@ -22,7 +23,7 @@ const REMOVALS_MIN: usize = 100_000;
 /// What a start needs to know about the tables.
 #[derive(Serialize, Deserialize)]
 struct StoreHead {
-    groups: Size,
+    parts: Size,
     entries: Size,
     last_set: u64,
     /// The dropped sets whose entries are not removed yet.
@@ -32,16 +33,16 @@ struct StoreHead {
 /// A checkpoint while it is written. The store changes only after it has succeeded.
 struct Checkpoint<'a> {
     store: &'a Store,
-    groups: Size,
+    parts: Size,
     evicted: Size,
     entries: Size,
     garbage: Vec<EntrySet>,
     last_set: Option<EntrySet>,
-    /// What it has written of each group in memory.
-    written: Vec<(Slot, Size)>,
+    /// The groups in memory whose version in the file it has changed.
+    written: Vec<Slot>,
     /// The changes of the index by end, each with its value. They are written last, in their own order.
     ends: Vec<(Bounds, GroupKey, Option<&'static [u8]>)>,
-    /// A buffer for the value of a group.
+    /// A buffer for the value of a part.
     value: Vec<u8>,
 }
 
@@ -51,20 +52,25 @@ impl Store {
         assert!(self.saved.file.replace(file).is_none(), "a store has only one file");
     }
 
-    /// Lets an empty store continue at the last checkpoint of a file. Returns the operator's head.
-    pub(crate) fn start_from(&mut self, file: Arc<dyn StateFile>) -> Result<Vec<u8>, FileError> {
-        self.set_file(file);
+    /// Reads what the operator has stored with the last checkpoint.
+    pub(crate) fn operator_head(&self) -> Result<Vec<u8>, FileError> {
+        let head = self.saved.get(OPERATOR_HEAD, <[u8]>::to_vec);
+        self.check_file()?;
+        head.ok_or_else(no_checkpoint)
+    }
+
+    /// Lets an empty store continue at the last checkpoint of its file.
+    pub(crate) fn start_from_file(&mut self) -> Result<(), FileError> {
         let head = self.saved.get(STORE_HEAD, |json| serde_json::from_slice::<StoreHead>(json).ok()).flatten();
-        let heads = head.zip(self.saved.get(OPERATOR_HEAD, <[u8]>::to_vec));
         self.find_first_end();
         self.check_file()?;
-        let (head, of_operator) = heads.ok_or_else(|| FileError::Failed("it has no checkpoint".to_owned()))?;
-        self.cache.saved_groups = head.groups;
-        self.cache.evicted = head.groups;
+        let head = head.ok_or_else(no_checkpoint)?;
+        self.cache.saved_parts = head.parts;
+        self.cache.evicted = head.parts;
         self.cache.saved_entries = head.entries;
         self.entries.last_saved = set_with(head.last_set);
         self.entries.garbage = head.garbage.into_iter().filter_map(set_with).collect();
-        Ok(of_operator)
+        Ok(())
     }
 
     /// Writes the committed values that the file lacks, together with the operator's head.
@@ -76,25 +82,14 @@ impl Store {
             self.saved.fail(error);
             return self.check_file();
         }
-        let Checkpoint { groups, evicted, entries, garbage, last_set, written, .. } = checkpoint;
-        self.cache.saved_groups = groups;
+        let Checkpoint { parts, evicted, entries, garbage, last_set, written, .. } = checkpoint;
+        self.cache.saved_parts = parts;
         self.cache.evicted = evicted;
         self.cache.saved_entries = entries;
         self.entries.committed = Layer::default();
         self.entries.garbage = garbage;
         self.entries.last_saved = last_set;
-        let largest = written.iter().max_by_key(|(_, size)| size.memory_bytes());
-        self.cache.largest = largest.map(|(slot, size)| (self.groups[*slot].key.clone(), size.memory_bytes()));
-        let has_changes = !self.before_run.is_empty() || !self.before_commit.is_empty();
-        for (slot, size) in written {
-            self.cache.set_standing(slot, Standing::saved_with(size));
-            // An undo or a rollback may still need an empty group.
-            match size.parts {
-                0 if has_changes => self.new_groups.push(slot),
-                0 => self.remove_if_empty(slot),
-                _ => (),
-            }
-        }
+        written.into_iter().for_each(|slot| self.note_saved(slot));
         self.find_first_end();
         self.check_file()
     }
@@ -104,8 +99,21 @@ impl Store {
         self.has_saved_end_before(self.cache.gone_before) || !self.entries.garbage.is_empty()
     }
 
-    pub(crate) fn largest_saved_group(&self) -> Option<(&GroupKey, usize)> {
-        self.cache.largest.as_ref().map(|(key, bytes)| (key, *bytes))
+    /// Notes that the file has the committed parts of a group.
+    fn note_saved(&mut self, slot: Slot) {
+        let key = &self.groups[slot].key;
+        let part_bytes: usize = self.committed_parts(slot, Bounds::ALL).map(|part| PART_BYTES + part.size()).sum();
+        if part_bytes > 0 || (self.cache.gaps.has_any(slot) && self.saved.has_group(key)) {
+            return self.cache.set_standing(slot, Standing::same(GROUP_BYTES + key.len() + part_bytes));
+        }
+        self.cache.gaps.clear(slot);
+        self.cache.set_standing(slot, Standing::New);
+        if self.before_run.is_empty() && self.before_commit.is_empty() {
+            self.remove_if_empty(slot);
+        } else {
+            // An undo or a rollback may still need an empty group.
+            self.new_groups.push(slot);
+        }
     }
 
     fn find_first_end(&mut self) {
@@ -119,7 +127,7 @@ impl<'a> Checkpoint<'a> {
         let last_new = store.entries.committed.values.keys().next_back().map(|key| split_entry_key(key).0);
         Self {
             store,
-            groups: store.cache.saved_groups,
+            parts: store.cache.saved_parts,
             evicted: store.cache.evicted,
             entries: store.cache.saved_entries,
             garbage: store.entries.garbage.clone(),
@@ -135,6 +143,8 @@ impl<'a> Checkpoint<'a> {
         let entries = &self.store.entries.committed.values;
         let removals_max = REMOVALS_MIN + 2 * (self.ends.len() + entries.len());
         self.remove_expired_parts(writer, removals_max)?;
+        self.written.sort_unstable();
+        self.written.dedup();
         self.ends.sort_unstable();
         for (bounds, key, value) in &self.ends {
             writer.set(&end_key(*bounds, key), *value)?;
@@ -149,7 +159,7 @@ impl<'a> Checkpoint<'a> {
         }
         self.remove_dropped_sets(writer, removals_max)?;
         let own_head = StoreHead {
-            groups: self.groups,
+            parts: self.parts,
             entries: self.entries,
             last_set: self.last_set.map_or(0, |set| set.0.get()),
             garbage: self.garbage.iter().map(|set| set.0.get()).collect(),
@@ -166,38 +176,58 @@ impl<'a> Checkpoint<'a> {
         let mut changed: Vec<_> = changed.map(|(slot, group)| (group.key.clone(), slot)).collect();
         changed.sort_unstable();
         for (key, slot) in changed {
-            let parts = store.committed_parts(slot);
-            if !parts.is_empty() || store.cache.standing(slot) == Standing::Changed {
-                self.written.push((slot, Size::of(&key, parts.iter().copied())));
-                self.set_group(writer, &key, &parts)?;
+            for range in store.cache.gaps.loaded_ranges(slot) {
+                for (bounds, part) in self.find_differences(slot, range) {
+                    self.set_part(writer, &key, bounds, part)?;
+                }
             }
+            self.written.push(slot);
         }
         Ok(())
     }
 
-    /// Removes the expired parts of evicted groups. A group in memory counts as changed when it loses a part.
+    /// Compares a loaded range of a group with the file. Returns the parts that the file must get or lose.
+    fn find_differences(&mut self, slot: Slot, range: Range<Bounds>) -> Vec<(Bounds, Option<&'a GroupPart>)> {
+        let store = self.store;
+        let mut parts = store.committed_parts(slot, range.clone()).peekable();
+        let mut differences = Vec::new();
+        if store.cache.standing(slot) != Standing::New {
+            store.saved.scan_group(store.key(slot), range, |bounds, saved| {
+                while let Some(part) = parts.next_if(|part| part.bounds < bounds) {
+                    differences.push((part.bounds, Some(part)));
+                }
+                let part = parts.next_if(|part| part.bounds == bounds);
+                if part.is_none_or(|part| self.encode(part) != saved) {
+                    differences.push((bounds, part));
+                }
+                Continue(())
+            });
+        }
+        differences.extend(parts.map(|part| (part.bounds, Some(part))));
+        differences
+    }
+
+    /// Removes the expired parts that are not loaded. A group in memory counts as changed when it loses a part.
     fn remove_expired_parts(&mut self, writer: &mut dyn FileWriter, count: usize) -> Result<(), FileError> {
         let store = self.store;
-        let mut keys = Vec::new();
+        let mut expired = Vec::new();
         store.saved.scan_ends((Bounds::MIN, ""), |bounds, key| {
-            if bounds.end >= store.cache.gone_before || keys.len() == count {
+            if bounds.end >= store.cache.gone_before || expired.len() == count {
                 return Break(());
             }
-            if store.find(key).is_none() {
-                keys.push(GroupKey::from(key));
+            let slot = store.find(key);
+            if slot.is_none_or(|slot| !store.is_loaded(slot, &bounds.alone())) {
+                expired.push((GroupKey::from(key), bounds));
+                self.written.extend(slot);
             }
             Continue(())
         });
-        keys.sort_unstable();
-        keys.dedup();
-        for key in keys {
-            let parts = store.saved.parts_of(&key).unwrap_or_default();
-            let (expired, kept) =
-                parts.split_at(parts.partition_point(|part| part.bounds.end < store.cache.gone_before));
-            self.garbage.extend(expired.iter().filter_map(|part| part.entries));
-            self.evicted += Size::of(&key, kept);
-            self.evicted -= Size::of(&key, &parts);
-            self.set_group(writer, &key, &kept.iter().collect::<Vec<_>>())?;
+        expired.sort_unstable();
+        for (key, bounds) in expired {
+            if let Some(part) = self.set_part(writer, &key, bounds, None)? {
+                self.garbage.extend(part.entries);
+                self.evicted -= Size::of(&key, &part);
+            }
         }
         Ok(())
     }
@@ -222,35 +252,34 @@ impl<'a> Checkpoint<'a> {
         result
     }
 
-    fn set_group(
+    /// Sets or removes a part, and returns the one that it replaces.
+    fn set_part(
         &mut self,
         writer: &mut dyn FileWriter,
         key: &GroupKey,
-        parts: &[&GroupPart],
-    ) -> Result<(), FileError> {
+        bounds: Bounds,
+        part: Option<&GroupPart>,
+    ) -> Result<Option<GroupPart>, FileError> {
+        let old = writer.set(&part_key(key, bounds), part.map(|part| self.encode(part)))?;
+        let old = old.and_then(|value| self.store.saved.decode(bounds, &value).continue_value());
+        self.parts += part.map(|part| Size::of(key, part)).unwrap_or_default();
+        self.parts -= old.as_ref().map(|old| Size::of(key, old)).unwrap_or_default();
+        if !bounds.is_endless() && old.is_some() != part.is_some() {
+            self.ends.push((bounds, key.clone(), part.map(|_| &[][..])));
+        }
+        Ok(old)
+    }
+
+    fn encode(&mut self, part: &GroupPart) -> &[u8] {
         self.value.clear();
-        parts.iter().for_each(|part| put_part(&mut self.value, part));
-        let old = writer.set(&group_key(key), (!parts.is_empty()).then_some(&self.value))?;
-        let old = old.map(|value| self.store.saved.decode_parts(&value)).unwrap_or_default();
-        self.groups += Size::of(key, parts.iter().copied());
-        self.groups -= Size::of(key, &old);
-        for bounds in old.iter().map(|part| part.bounds).filter(|bounds| !bounds.is_endless()) {
-            if parts.binary_search_by_key(&bounds, |part| part.bounds).is_err() {
-                self.ends.push((bounds, key.clone(), None));
-            }
-        }
-        for bounds in parts.iter().map(|part| part.bounds).filter(|bounds| !bounds.is_endless()) {
-            if old.binary_search_by_key(&bounds, |part| part.bounds).is_err() {
-                self.ends.push((bounds, key.clone(), Some(&[])));
-            }
-        }
-        Ok(())
+        put_part(&mut self.value, part);
+        &self.value
     }
 
     fn set_entry(&mut self, writer: &mut dyn FileWriter, key: &[u8], value: Option<&[u8]>) -> Result<(), FileError> {
         let old = writer.set(key, value)?;
-        let [new, old] = [value, old.as_deref()]
-            .map(|value| value.map(|value| Size { groups: 0, parts: 1, bytes: key.len() + value.len() }));
+        let [new, old] =
+            [value, old.as_deref()].map(|value| value.map(|value| Size { parts: 1, bytes: key.len() + value.len() }));
         self.entries += new.unwrap_or_default();
         self.entries -= old.unwrap_or_default();
         Ok(())
@@ -259,4 +288,8 @@ impl<'a> Checkpoint<'a> {
 
 fn set_with(number: u64) -> Option<EntrySet> {
     number.try_into().ok().map(EntrySet)
+}
+
+fn no_checkpoint() -> FileError {
+    FileError::Failed("it has no checkpoint".to_owned())
 }

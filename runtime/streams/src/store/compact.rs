@@ -1,5 +1,5 @@
-//! The bytes of a part in the state file. A checkpoint writes most pages of the file again, so its cost follows the
-//! file's size. A count needs 23 bytes here, and 57 in the changelog. Not here: those bytes (`encoding`).
+//! The bytes of a part in the state file, where its key has the bounds. A checkpoint writes most pages of the file
+//! again, so its cost follows the file's size. Not here: the bytes in the changelog (`encoding`).
 
 use levada_extension::EntrySet;
 use levada_model::{Offset, varint};
@@ -8,27 +8,21 @@ use super::encoding::flag;
 use super::{Bounds, GroupPart, Origin};
 
 /// The flags of a part.
-const HAS_END: u8 = 1;
-const IS_WINDOW: u8 = 2;
-const IS_IN_SINK: u8 = 4;
-const HAS_ACCUMULATOR: u8 = 8;
-const HAS_ROW_COUNT: u8 = 16;
-const HAS_ENTRIES: u8 = 32;
+const IS_WINDOW: u8 = 1;
+const IS_IN_SINK: u8 = 2;
+const HAS_ACCUMULATOR: u8 = 4;
+const HAS_ROW_COUNT: u8 = 8;
+const HAS_ENTRIES: u8 = 16;
 
 pub(super) fn put_part(bytes: &mut Vec<u8>, part: &GroupPart) {
-    let GroupPart { bounds, origin, .. } = *part;
+    let origin = part.origin;
     bytes.push(
-        flag(HAS_END, !bounds.is_endless())
-            | flag(IS_WINDOW, part.is_window)
+        flag(IS_WINDOW, part.is_window)
             | flag(IS_IN_SINK, part.is_in_sink)
             | flag(HAS_ACCUMULATOR, part.accumulator.is_some())
             | flag(HAS_ROW_COUNT, part.row_count > 0)
             | flag(HAS_ENTRIES, part.entries.is_some()),
     );
-    varint::put(bytes, bounds.start.cast_unsigned());
-    if !bounds.is_endless() {
-        varint::put(bytes, bounds.end.wrapping_sub(bounds.start).cast_unsigned());
-    }
     if let Some(accumulator) = &part.accumulator {
         varint::put(bytes, origin.newest.cast_unsigned());
         // The row of a join has the largest first offset and input version, which become 0 here.
@@ -46,13 +40,10 @@ pub(super) fn put_part(bytes: &mut Vec<u8>, part: &GroupPart) {
     }
 }
 
-/// Decodes the next part. Returns `None` if the bytes are malformed.
-pub(super) fn take_part(rest: &mut &[u8]) -> Option<GroupPart> {
+/// Decodes the part with these bounds. Returns `None` if the bytes are malformed.
+pub(super) fn read_part(bounds: Bounds, mut value: &[u8]) -> Option<GroupPart> {
+    let rest = &mut value;
     let flags = *rest.split_off_first()?;
-    let mut bounds = Bounds::endless(varint::take(rest).ok()?.cast_signed());
-    if flags & HAS_END != 0 {
-        bounds.end = bounds.start.wrapping_add(varint::take(rest).ok()?.cast_signed());
-    }
     let mut part = GroupPart {
         is_window: flags & IS_WINDOW != 0,
         is_in_sink: flags & IS_IN_SINK != 0,
@@ -73,5 +64,5 @@ pub(super) fn take_part(rest: &mut &[u8]) -> Option<GroupPart> {
     if flags & HAS_ENTRIES != 0 {
         part.entries = Some(EntrySet(varint::take(rest).ok()?.try_into().ok()?));
     }
-    Some(part)
+    rest.is_empty().then_some(part)
 }

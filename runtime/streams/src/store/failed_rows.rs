@@ -15,13 +15,12 @@ impl Store {
 
     /// Forgets one failed row with these bytes. Returns whether the group had one.
     pub(crate) fn take_failed_row(&mut self, slot: Slot, row: &[u8]) -> bool {
-        let group = self.group(slot);
         // Few groups have failed rows, and the others need no hash.
-        if group.parts.last().is_none_or(|last| last.bounds <= Bounds::ENDLESS) {
+        if self.load_first_part(slot, Bounds::endless(1)..Bounds::MAX).is_none() {
             return false;
         }
         let bounds = bounds_of(row);
-        let Some(count) = group.get(bounds).map(|part| part.row_count) else { return false };
+        let Some(count) = self.load_part(slot, bounds).map(|part| part.row_count) else { return false };
         if count > 1 {
             self.edit(slot, bounds).1.row_count = count - 1;
         } else {

@@ -52,10 +52,10 @@ pub(crate) struct Origin {
     pub(crate) input_version: u32,
 }
 
-pub(crate) struct Group {
-    pub(crate) key: GroupKey,
-    /// The parts, ordered by their bounds.
-    pub(crate) parts: Parts,
+pub(super) struct Group {
+    pub(super) key: GroupKey,
+    /// The parts in memory, ordered by their bounds.
+    pub(super) parts: Parts,
 }
 
 impl Bounds {
@@ -65,6 +65,8 @@ impl Bounds {
     pub(crate) const MIN: Self = Self { start: i64::MIN, end: i64::MIN };
     /// Greater than those of any part.
     pub(crate) const MAX: Self = Self::endless(i64::MAX);
+    /// The range that has every part.
+    pub(crate) const ALL: Range<Self> = Self::MIN..Self::MAX;
 
     /// The part of a record that waits for a stateful module has at least this start. No time and no sequence number is
     /// so large.
@@ -79,6 +81,11 @@ impl Bounds {
         Self::first_with_end(ends.start)..Self::first_with_end(ends.end)
     }
 
+    /// The range that has only these bounds.
+    pub(crate) fn alone(self) -> Range<Self> {
+        self..Self { start: self.start + 1, ..self }
+    }
+
     pub(crate) fn is_endless(self) -> bool {
         self.end == i64::MAX
     }
@@ -89,6 +96,11 @@ impl Bounds {
 
     pub(crate) fn window(self) -> Option<GroupWindow> {
         (self != Self::ENDLESS).then_some(GroupWindow { start: Timestamp(self.start), end: Timestamp(self.end) })
+    }
+
+    /// The reverse of [`window`](Self::window).
+    pub(crate) fn of_window(window: Option<GroupWindow>) -> Self {
+        window.map_or(Self::ENDLESS, |window| Self { start: window.start.0, end: window.end.0 })
     }
 
     pub(crate) fn contains(self, other: Self) -> bool {
@@ -171,21 +183,5 @@ impl GroupPart {
 
     pub(crate) fn size(&self) -> usize {
         self.accumulator.as_ref().map_or(0, |bytes| bytes.len())
-    }
-}
-
-impl Group {
-    pub(crate) fn get(&self, bounds: Bounds) -> Option<&GroupPart> {
-        self.parts.find(bounds).ok().map(|position| &self.parts[position])
-    }
-
-    /// The parts that end in a range of times.
-    pub(crate) fn ending_in(&self, ends: Range<i64>) -> impl DoubleEndedIterator<Item = &GroupPart> {
-        self.parts.range(Bounds::ending_in(ends))
-    }
-
-    /// The number of these parts.
-    pub(crate) fn count_ending_in(&self, ends: Range<i64>) -> usize {
-        self.parts.count(Bounds::ending_in(ends))
     }
 }

@@ -12,7 +12,7 @@ const CHUNK_PARTS_MAX: usize = 512;
 
 /// No chunk is empty, unless it is the only one.
 #[derive(Default)]
-pub(crate) struct Parts {
+pub(super) struct Parts {
     last: VecDeque<GroupPart>,
     #[expect(clippy::box_collection, reason = "few groups need it, and so a group has the size of a cache line")]
     earlier: Option<Box<Vec<VecDeque<GroupPart>>>>,
@@ -27,24 +27,24 @@ pub(super) struct PartPosition {
 
 /// Methods that read the parts.
 impl Parts {
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.last.is_empty()
     }
 
-    pub(crate) fn last(&self) -> Option<&GroupPart> {
+    pub(super) fn last(&self) -> Option<&GroupPart> {
         self.last.back()
     }
 
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &GroupPart> {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &GroupPart> {
         self.earlier().iter().flatten().chain(&self.last)
     }
 
-    pub(crate) fn range(&self, bounds: Range<Bounds>) -> impl DoubleEndedIterator<Item = &GroupPart> {
+    pub(super) fn range(&self, bounds: Range<Bounds>) -> impl DoubleEndedIterator<Item = &GroupPart> {
         self.slices(bounds).flat_map(|(chunk, indexes)| chunk.range(indexes))
     }
 
     /// The number of parts in a range. It does not visit them.
-    pub(crate) fn count(&self, bounds: Range<Bounds>) -> usize {
+    pub(super) fn count(&self, bounds: Range<Bounds>) -> usize {
         self.slices(bounds).map(|(_, indexes)| indexes.len()).sum()
     }
 
@@ -103,11 +103,6 @@ impl Parts {
     /// No parts, with room for the first one.
     pub(super) fn new() -> Self {
         Self { last: VecDeque::with_capacity(1), earlier: None }
-    }
-
-    /// Takes parts that are in order, and that are only read.
-    pub(super) fn from_sorted(parts: Vec<GroupPart>) -> Self {
-        Self { last: parts.into(), earlier: None }
     }
 
     #[inline]

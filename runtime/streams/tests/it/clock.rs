@@ -9,8 +9,8 @@ use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_streams::RoundStep::{NoteEnds, WaitForWriters};
 use levada_streams::SourceSelection::{All, AllButJoinedTables, JoinedTables};
 use levada_streams::{
-    Emit, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundClock, RoundOrder, RoundStep, SourceEnd,
-    StageClock, TIME_MS_MAX, TaskClock, Unread, WindowOptions, Windows,
+    Emit, Grace, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundClock, RoundOrder, RoundStep,
+    SourceEnd, StageClock, TIME_MS_MAX, TaskClock, Unread, WindowOptions, Windows,
 };
 
 const TASK: PartitionIndex = PartitionIndex(0);
@@ -18,7 +18,7 @@ const HOUR_MS: i64 = 3_600_000;
 const WINDOW_MS: i64 = 100;
 const TUMBLING: WindowOptions = WindowOptions {
     windows: Windows::Hopping { size_ms: WINDOW_MS, advance_ms: WINDOW_MS },
-    grace_ms: 0,
+    grace: Grace::EventTime(0),
     emit: Emit::Final,
     offset_ms: 0,
 };

@@ -6,7 +6,7 @@ use std::ops::ControlFlow::Continue;
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Entries, EntryAggregator, EntrySet, Groups, ModuleCallError};
 use levada_soak::quick_or_full;
-use levada_streams::{Emit, OperatorOptions, Recomputation, WindowOptions, Windows};
+use levada_streams::{Emit, Grace, OperatorOptions, Recomputation, WindowOptions, Windows};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -195,8 +195,12 @@ proptest! {
 
 #[test]
 fn two_large_sessions_merge_in_steps_and_queries_show_them_until_the_last_one() {
-    let options =
-        WindowOptions { windows: Windows::Session { gap_ms: 5 }, grace_ms: 99, emit: Emit::Changes, offset_ms: 0 };
+    let options = WindowOptions {
+        windows: Windows::Session { gap_ms: 5 },
+        grace: Grace::EventTime(99),
+        emit: Emit::Changes,
+        offset_ms: 0,
+    };
     let mut task = Task::with(OperatorOptions::Query(options), true);
     task.lines(&WITH_ENTRIES, &keyed(&events("k@0=a k@0=b k@0=c k@0=d k@10=c k@10=e k@10=f")));
     task.commit(b"");
@@ -217,7 +221,7 @@ fn two_large_sessions_merge_in_steps_and_queries_show_them_until_the_last_one() 
 
 #[test]
 fn a_hopping_window_with_entries_is_computed_again_from_its_records() {
-    let options = WindowOptions { windows: HOPPING, grace_ms: 0, emit: Emit::Final, offset_ms: 0 };
+    let options = WindowOptions { windows: HOPPING, grace: Grace::EventTime(0), emit: Emit::Final, offset_ms: 0 };
     let mut task = Task::with(OperatorOptions::Query(options), true);
     let input = events("k@6=a k@7=b k@11=c");
     task.lines(&WITH_ENTRIES, &keyed(&input));
@@ -241,7 +245,12 @@ fn assert_no_entries(task: &mut Task) {
 
 fn sessions() -> impl Strategy<Value = WindowOptions> {
     (2..6_i64, select(&[12, 200][..]), select(&[Emit::Changes, Emit::Final][..])).prop_map(
-        |(gap_ms, grace_ms, emit)| WindowOptions { windows: Windows::Session { gap_ms }, grace_ms, emit, offset_ms: 0 },
+        |(gap_ms, grace_ms, emit)| WindowOptions {
+            windows: Windows::Session { gap_ms },
+            grace: Grace::EventTime(grace_ms),
+            emit,
+            offset_ms: 0,
+        },
     )
 }
 

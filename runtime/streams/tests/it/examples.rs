@@ -8,7 +8,7 @@ use levada_extension::{Aggregator, ModuleHost, NativeAggregator};
 use levada_fixtures::{BARE, CONCAT, COUNT, EVERYTHING};
 use levada_host::{Compiler, Host, HostOptions};
 use levada_model::{ManualClock, Timestamp};
-use levada_streams::{Emit, ProcessError, WindowOptions, Windows, supports_merge};
+use levada_streams::{Emit, Grace, ProcessError, WindowOptions, Windows, supports_merge};
 use serde_json::Value;
 
 use crate::support::{Concat, Event, TUMBLING, Task, calls, events, keyed, show};
@@ -112,7 +112,10 @@ fn check_example(example: &Value, aggregator: &dyn Aggregator) {
 
 /// A record without a group key does not reach the operator.
 fn event(record: &Value) -> Option<Event> {
-    let key = levada_streams::group_key(&[Some(&record["key"].to_string())])?.into_owned();
+    let key = levada_streams::group_key(&[Some(&record["key"].to_string())]).into_owned();
+    if key == levada_model::NULL_KEY {
+        return None;
+    }
     let value = match &record["value"] {
         Value::Number(number) => Some(format!(r#"{{"n":{number}}}"#)),
         other => other.as_str().map(str::to_owned),
@@ -129,7 +132,7 @@ fn options(example: &Value) -> WindowOptions {
         _ => Windows::Session { gap_ms: number(&sizes["gap_ms"]) },
     };
     let emit = if example["emit"] == "final" { Emit::Final } else { Emit::Changes };
-    WindowOptions { windows, grace_ms: number(&sizes["grace_ms"]), emit, offset_ms: 0 }
+    WindowOptions { windows, grace: Grace::EventTime(number(&sizes["grace_ms"])), emit, offset_ms: 0 }
 }
 
 fn list(value: &Value) -> &[Value] {

@@ -7,12 +7,12 @@ use levada_model::{Offset, Timestamp};
 use levada_soak::is_soak;
 use levada_streams::JoinKind::{Full, Inner, Left, Right};
 use levada_streams::{
-    JoinKind, JoinOptions, JoinShape, KeyedRecord, Operator, OperatorOptions, RestoreError, TIME_MS_MAX,
+    Grace, JoinKind, JoinOptions, JoinShape, KeyedRecord, Operator, OperatorOptions, RestoreError, TIME_MS_MAX,
 };
 
 use crate::support::{Concat, NOW, Task, all, calls, lines, show_outcome, with_roles};
 
-const STREAM_TABLE: JoinShape = JoinShape::StreamTable { history_ms: 60_000 };
+const STREAM_TABLE: JoinShape = JoinShape::StreamTable { history: Grace::EventTime(60_000) };
 
 #[test]
 fn a_record_of_a_stream_gets_the_row_that_was_valid_at_its_time() {
@@ -24,10 +24,10 @@ fn a_record_of_a_stream_gets_the_row_that_was_valid_at_its_time() {
         ),
         ("R:k=A@100 R:k=B@300 L:k=s@200", "k=s,A@200"),
         ("R:k=A@150 L:k=s@100", "k=s,A@100"),
-        // The replaced row stays for the history, and not longer.
+        // The replaced row stays for the history. After that, its records are late.
         ("R:k=A@100 R:k=B@300 R:j=C@60300 L:k=s@200", "k=s,A@200"),
-        ("R:k=A@100 R:k=B@300 R:j=C@60301 L:k=s@200", "k=s,B@200"),
-        ("R:k=A@100 R:k=B@300 R:k=C@70000 L:k=s@200 L:k=s@400", "k=s,C@200 k=s,B@400"),
+        ("R:k=A@100 R:k=B@300 R:j=C@60301 L:k=s@200", ""),
+        ("R:k=A@100 R:k=B@300 R:k=C@70000 L:k=s@200 L:k=s@400", "k=s,B@400"),
         ("R:k=A@100 R:k=B@300 C:j=C@70000 L:k=s@200", "k=s,A@200"),
         // A row is not older than the one before it.
         ("R:k=A@300 R:k=B@100 L:k=s@200 L:k=s@300", "k=s,A@200 k=s,B@300"),
@@ -228,7 +228,7 @@ fn the_evicted_groups_of_a_batch_are_loaded_in_the_order_of_their_keys() {
     task.evict(usize::MAX);
     assert_eq!(task.lines(&Concat(1), &with_roles(&text.replace('L', "R"))).len(), 100);
     let gets = &task.file.lock().gets;
-    assert!(gets.len() == 200 && gets[1..].is_sorted());
+    assert!(gets.len() == 200 && gets[1..].is_sorted(), "{}", gets.len());
 }
 
 #[test]

@@ -48,7 +48,7 @@ impl Model {
     }
 
     fn is_open(&self, end: i64) -> bool {
-        let close_time = self.stream_time - self.options.grace_ms;
+        let close_time = self.stream_time - self.options.grace.event_time_ms();
         match self.options.windows {
             Windows::None => true,
             Windows::Hopping { .. } => end > close_time,

@@ -51,12 +51,11 @@ fn a_window_that_began_in_an_earlier_input_has_no_offsets() {
 
 #[test]
 fn a_group_key_is_a_text_other_json_or_an_array() {
-    assert_eq!(group_key(&[Some(r#""a\u00e9""#)]).as_deref(), Some("aé"));
-    assert_eq!(group_key(&[Some("1.50")]).as_deref(), Some("1.50"));
-    assert_eq!(group_key(&[Some(r#""\u00e9""#), Some("7")]).as_deref(), Some(r#"["é",7]"#));
-    for found in [&[None][..], &[Some("null")], &[Some("1"), None], &[Some("null"), Some("1")]] {
-        assert_eq!(group_key(found), None);
-    }
+    assert_eq!(group_key(&[Some(r#""a\u00e9""#)]), "aé");
+    assert_eq!(group_key(&[Some("1.50")]), "1.50");
+    assert_eq!(group_key(&[Some(r#""\u00e9""#), Some("7")]), r#"["é",7]"#);
+    assert_eq!([group_key(&[None]), group_key(&[Some("null")])], [levada_model::NULL_KEY; 2]);
+    assert_eq!([group_key(&[Some("1"), None]), group_key(&[Some("null"), Some("1")])], ["[1,null]", "[null,1]"]);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use levada_soak::quick_or_full;
-use levada_streams::{JoinKind, JoinOptions, JoinShape, KeyedRecord, Operator, OperatorOptions, TIME_MS_MAX};
+use levada_streams::{Grace, JoinKind, JoinOptions, JoinShape, KeyedRecord, Operator, OperatorOptions, TIME_MS_MAX};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -53,9 +53,11 @@ fn cases() -> impl Strategy<Value = Case> {
     (0..9, 0..4_usize, 0..9_i64, 0..9_i64, history).prop_flat_map(|(shape, kind, before_ms, after_ms, keep_ms)| {
         let (shape, kind, roles) = match shape {
             0 => return with_records(OperatorOptions::Table { gives_old_rows: kind < 2 }, &["+:"]),
-            1 | 2 => {
-                (JoinShape::StreamTable { history_ms: keep_ms }, kind % 2, &["L:", "L:", "R:", "R:", "C:", "l:"][..])
-            }
+            1 | 2 => (
+                JoinShape::StreamTable { history: Grace::EventTime(keep_ms) },
+                kind % 2,
+                &["L:", "L:", "R:", "R:", "C:", "l:"][..],
+            ),
             3 => (JoinShape::Tables, kind, &["L:", "R:"][..]),
             4 | 5 => (
                 JoinShape::ForeignKey { keeps_left_time: false },
@@ -99,9 +101,16 @@ fn expected(options: OperatorOptions, records: &[KeyedRecord<'_>]) -> (Vec<Strin
             JoinShape::Streams { before_ms, after_ms, grace_ms } => {
                 return join_model::streams(kind, [before_ms, after_ms, grace_ms], records);
             }
-            JoinShape::StreamTable { history_ms: TIME_MS_MAX } => join_model::stream_table(kind, records),
+            JoinShape::StreamTable { history: Grace::EventTime(TIME_MS_MAX) } => {
+                join_model::stream_table(kind, records)
+            }
             // The examples have the rules of a short history. Here it must not depend on commits.
-            JoinShape::StreamTable { .. } => Task::with(options, true).lines(&Concat(1), records),
+            JoinShape::StreamTable { .. } => {
+                let mut task = Task::with(options, true);
+                let is_late = |index: &usize| !task.process(&Concat(1), &records[*index..=*index]).late.is_empty();
+                let late = (0..records.len()).filter(is_late).collect();
+                return (Task::with(options, true).lines(&Concat(1), records), late);
+            }
             JoinShape::Tables | JoinShape::ForeignKey { .. } => {
                 join_model::tables(kind, shape != JoinShape::Tables, records)
             }

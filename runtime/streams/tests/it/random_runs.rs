@@ -4,7 +4,7 @@
 use levada_extension::Aggregator;
 use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
 use levada_soak::quick_or_full;
-use levada_streams::{Emit, KeyedRecord, ProcessError, Recomputation, StateQuery, WindowOptions, Windows};
+use levada_streams::{Emit, Grace, KeyedRecord, ProcessError, Recomputation, StateQuery, WindowOptions, Windows};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -90,7 +90,7 @@ pub(crate) fn options() -> impl Strategy<Value = WindowOptions> {
             };
             let offset_ms = if let Windows::Hopping { advance_ms, .. } = windows { offset_ms % advance_ms } else { 0 };
             let emit = if is_final && kind > 0 { Emit::Final } else { Emit::Changes };
-            WindowOptions { windows, grace_ms, emit, offset_ms }
+            WindowOptions { windows, grace: Grace::EventTime(grace_ms), emit, offset_ms }
         },
     )
 }
@@ -247,7 +247,7 @@ fn check_end(task: &mut Task, done: &Done, model: &Model, evicts: bool) {
 fn check_recomputation(mut options: WindowOptions, merges: bool, events: &[Event]) {
     if matches!(options.windows, Windows::Session { .. }) {
         // A session can grow back over the time of a record that was late.
-        options.grace_ms = 200;
+        options.grace = Grace::EventTime(200);
     }
     let task = check_run(options, merges, events, &[], &[]);
     for entry in task.search(&Concat(1), all()) {

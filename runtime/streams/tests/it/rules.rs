@@ -6,7 +6,7 @@ use bytes::Bytes;
 use levada_extension::{Aggregator, NativeAggregator};
 use levada_model::limits::{STATE_BLOCK_BYTES_MAX, WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
 use levada_model::{Offset, Timestamp};
-use levada_streams::{Emit, MigrationCursor, ProcessError, RestoreError, TIME_MS_MAX, WindowOptions, Windows};
+use levada_streams::{Emit, Grace, MigrationCursor, ProcessError, RestoreError, TIME_MS_MAX, WindowOptions, Windows};
 
 use crate::support::{Concat, Event, HOPPING, NOW, TUMBLING, Task, all, calls, events, keyed, show};
 
@@ -58,7 +58,12 @@ fn idle_time_makes_records_late_even_if_the_clock_is_set_back() {
 fn a_longer_grace_opens_no_window_again() {
     let mut task = Task::new(TUMBLING, Emit::Final);
     assert_eq!(task.rows("a@1 a@12"), ["a 0..10 x@1"]);
-    task.operator.reconfigure(WindowOptions { windows: TUMBLING, grace_ms: 50, emit: Emit::Final, offset_ms: 0 });
+    task.operator.reconfigure(WindowOptions {
+        windows: TUMBLING,
+        grace: Grace::EventTime(50),
+        emit: Emit::Final,
+        offset_ms: 0,
+    });
     assert_eq!(task.rows("a@13 a@2 b@69 a@14 b@70"), ["a 10..20 xxx@14"]);
 }
 
@@ -83,7 +88,10 @@ fn the_largest_times_and_lengths_do_not_overflow() {
         Windows::Sliding { difference_ms: length },
         Windows::Session { gap_ms: length },
     ] {
-        let mut task = Task::with(WindowOptions { windows, grace_ms: length, emit: Emit::Final, offset_ms: 0 }, true);
+        let mut task = Task::with(
+            WindowOptions { windows, grace: Grace::EventTime(length), emit: Emit::Final, offset_ms: 0 },
+            true,
+        );
         task.rows(&format!("a@{length} a@0"));
         task.operator.advance_idle(Timestamp(i64::MAX));
         assert!(!task.operator.has_backlog() && task.operator.next_idle_close().is_none());
@@ -149,7 +157,12 @@ fn records_with_the_same_offset_fail_together() {
 #[test]
 fn a_failed_merge_of_sessions_fails_the_record_that_joins_them() {
     let mut task = Task::with(
-        WindowOptions { windows: Windows::Session { gap_ms: 5 }, grace_ms: 20, emit: Emit::Final, offset_ms: 0 },
+        WindowOptions {
+            windows: Windows::Session { gap_ms: 5 },
+            grace: Grace::EventTime(20),
+            emit: Emit::Final,
+            offset_ms: 0,
+        },
         true,
     );
     task.rows("a@0=merge a@8");

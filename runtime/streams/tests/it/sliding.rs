@@ -11,7 +11,7 @@ use levada_extension::{
     Aggregator, CallBatch, Groups, ModuleCallError, NativeAggregator, RangeFold, merge_into_ranges,
 };
 use levada_soak::quick_or_full;
-use levada_streams::{Emit, WindowOptions, Windows};
+use levada_streams::{Emit, Grace, WindowOptions, Windows};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -101,7 +101,7 @@ fn an_exact_sum_of_fractions_rounds_once() {
     const RECORDS: u32 = 1_000;
     let times = (3_600_000..).take(RECORDS as usize).chain([9_000_000]);
     let events: Vec<Event> = times.map(|time| ("a".to_owned(), time, Some("0.1".to_owned()))).collect();
-    let sum = NativeAggregator::Sum("".parse().expect("a pointer")).build_exact();
+    let sum = NativeAggregator::Sum("".parse().expect("a pointer")).build();
     let mut task = Task::new(Windows::Sliding { difference_ms: 3_600_000 }, Emit::Final);
     let rows = task.process(&*sum, &keyed(&events)).rows;
     let sums = (1..=RECORDS).chain((1..RECORDS).rev()).map(|count| format!("{:?}", f64::from(count) * 0.1));
@@ -126,13 +126,13 @@ proptest! {
     /// Equal numbers with different digits show the order of records, and doubles show the order of additions.
     #[test]
     fn ranges_give_the_rows_and_the_change_log_of_single_folds(
-        (aggregator, is_exact) in (aggregators(), any::<bool>()),
+        aggregator in aggregators(),
         (difference_ms, grace_ms) in (1..25_i64, select(&[0, 3, 12, 200][..])),
         (events, batch_size, plan_rows) in (events(), 1..70_usize, select(&[1, 10, 100_000][..])),
     ) {
-        let options = WindowOptions { windows: Windows::Sliding { difference_ms }, grace_ms, emit: Emit::Final, offset_ms: 0 };
+        let options = WindowOptions { windows: Windows::Sliding { difference_ms }, grace: Grace::EventTime(grace_ms), emit: Emit::Final, offset_ms: 0 };
         let [single, ranges] = [false, true].map(|folds_ranges| {
-            let inner = if is_exact { aggregator.clone().build_exact() } else { aggregator.clone().build() };
+            let inner = aggregator.clone().build();
             let aggregator = Counting::new(inner, folds_ranges);
             let mut task = Task::with(options, true);
             task.operator.set_plan_rows_max(plan_rows);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Groups, ModuleCallError};
 use levada_soak::quick_or_full;
 use levada_streams::{
-    Emit, KeyedRecord, Operator, OperatorOptions, ProcessError, Recomputation, Role, TIME_MS_MAX, WindowOptions,
+    Emit, Grace, KeyedRecord, Operator, OperatorOptions, ProcessError, Recomputation, Role, TIME_MS_MAX, WindowOptions,
     Windows,
 };
 use proptest::collection::vec;
@@ -16,7 +16,8 @@ use proptest::test_runner::RngSeed;
 use crate::random_runs::{events, evictions, options, run_schedule, schedule};
 use crate::support::{Concat, Task, all, calls, keyed, lines, with_roles};
 
-const RUNNING: WindowOptions = WindowOptions { windows: Windows::None, grace_ms: 0, emit: Emit::Changes, offset_ms: 0 };
+const RUNNING: WindowOptions =
+    WindowOptions { windows: Windows::None, grace: Grace::EventTime(0), emit: Emit::Changes, offset_ms: 0 };
 
 /// [`Concat`] that can subtract. An accumulator has no row if its length is a multiple of this number.
 struct Having(usize);
@@ -180,7 +181,7 @@ proptest! {
         operator.set_plan_rows_max(2);
         let mut found = lines(&mut operator, &Having(2), &[]);
         found.sort();
-        let endless = WindowOptions { grace_ms: TIME_MS_MAX, emit: Emit::Changes, ..options };
+        let endless = WindowOptions { grace: Grace::EventTime(TIME_MS_MAX), emit: Emit::Changes, ..options };
         let changes = Task::with(endless, false).lines(&Having(2), &keyed(&events));
         let last: BTreeMap<_, _> = changes.iter().map(|row| (row.rsplit_once(' ').expect("a value").0, row)).collect();
         assert_eq!(found, last.into_values().filter(|row| !row.contains("null")).cloned().collect::<Vec<_>>());

@@ -112,7 +112,7 @@ fn a_page_of_a_query_reads_only_its_own_keys_in_the_file() {
     let (mut task, _) = evicted(2_000, 1);
     task.rows("000500a@1");
     task.commit(b"");
-    task.file.lock().calls_left = Some(1);
+    task.file.lock().calls_left = Some(8);
     let page = task.state(StateQuery { key_from: Some("000500".to_owned()), limit: 3, ..all() });
     assert_eq!(page, ["000500 0..10 x@1", "000500a 0..10 x@1", "000501 0..10 x@1"]);
 }

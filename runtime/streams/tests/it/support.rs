@@ -8,7 +8,7 @@ use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Group, Groups, ModuleCallError, Moment, VisitEntry};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
 use levada_streams::{
-    Calls, Changes, CommitReader, Emit, FileError, FileWriter, KeyedRecord, Operator, OperatorOptions, Outcome,
+    Calls, Changes, CommitReader, Emit, FileError, FileWriter, Grace, KeyedRecord, Operator, OperatorOptions, Outcome,
     RestoreError, Role, Row, Search, StateEntry, StateFile, StateQuery, WindowOptions, Windows,
 };
 
@@ -19,6 +19,9 @@ pub(crate) const NOW: i64 = 1_000;
 
 /// With this variable, each task evicts all groups at each commit.
 pub(crate) const EVICTS_VARIABLE: &str = "LEVADA_TEST_EVICTS";
+
+/// The first byte of the keys of parts in a state file.
+const PARTS_TABLE: u8 = 1;
 
 static TOPIC: LazyLock<TopicName> = LazyLock::new(|| TopicName::new("t").expect("a name"));
 
@@ -51,7 +54,7 @@ pub(crate) struct TestFile(Arc<Mutex<FileContent>>);
 #[derive(Default)]
 pub(crate) struct FileContent {
     pub(crate) values: Arc<Values>,
-    /// The keys that were asked for.
+    /// The keys at which reads of parts have begun.
     pub(crate) gets: Vec<Vec<u8>>,
     /// The calls that succeed before all others fail.
     pub(crate) calls_left: Option<usize>,
@@ -77,12 +80,14 @@ impl TestFile {
 
 impl StateFile for TestFile {
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<(), FileError> {
-        self.lock().gets.push(key.to_vec());
         self.values()?.get(key).into_iter().for_each(|value| found(value));
         Ok(())
     }
 
     fn scan(&self, from: &[u8], visit: VisitEntry<'_>) -> Result<(), FileError> {
+        if from.starts_with(&[PARTS_TABLE]) {
+            self.lock().gets.push(from.to_vec());
+        }
         _ = self.values()?.range::<[u8], _>((Included(from), Unbounded)).try_for_each(|(key, value)| visit(key, value));
         Ok(())
     }
@@ -148,7 +153,7 @@ impl Aggregator for Concat {
 
 impl Task {
     pub(crate) fn new(windows: Windows, emit: Emit) -> Self {
-        Self::with(WindowOptions { windows, grace_ms: 0, emit, offset_ms: 0 }, true)
+        Self::with(WindowOptions { windows, grace: Grace::EventTime(0), emit, offset_ms: 0 }, true)
     }
 
     pub(crate) fn with(options: impl Into<OperatorOptions>, merges: bool) -> Self {
@@ -286,7 +291,7 @@ pub(crate) fn lines(
     mut records: &[KeyedRecord<'_>],
 ) -> Vec<String> {
     let mut all = Vec::new();
-    while !records.is_empty() || operator.has_backlog() {
+    while !records.is_empty() || operator.has_backlog() || operator.owes_rows() {
         let outcome = operator.process(calls(aggregator), records).expect("an outcome");
         records = &records[outcome.used..];
         all.extend(show_outcome(&outcome));
@@ -324,6 +329,7 @@ pub(crate) fn keyed(events: &[Event]) -> Vec<KeyedRecord<'_>> {
         stored_at: Timestamp(*time),
         stored: None,
         advances_to: Timestamp(*time),
+        reaches: Timestamp(*time),
         is_held: false,
         key: None,
         value: value.as_deref().map(str::as_bytes),
@@ -364,6 +370,7 @@ pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
             stored_at: time,
             stored: None,
             advances_to: time,
+            reaches: time,
             is_held: false,
             key: None,
             value,

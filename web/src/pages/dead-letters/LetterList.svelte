@@ -70,10 +70,13 @@
                   <td class="mid opt"><Time ms={letter.record.timestamp} /></td>
                   <td><PayloadText payload={keyOf(letter.record)} limit={24} /></td>
                   <td>
-                    {#if letter.handled}<Status kind="idle" text="handled by a redrive" />{:else}<Status
-                        kind="waiting"
-                        text="waiting"
-                      />{/if}
+                    {#if letter.isFromState}<Status
+                        kind="idle"
+                        text="not for a redrive"
+                      />{:else if letter.handled}<Status
+                        kind="idle"
+                        text="handled by a redrive"
+                      />{:else}<Status kind="waiting" text="waiting" />{/if}
                     {#if letter.redriveCount > 0}<span class="tag">
                         failed again after {plural(letter.redriveCount, 'redrive')}
                       </span>{/if}

@@ -16,7 +16,9 @@
 
   const read = $derived(letterReader(topic, LETTERS_MAX));
   const resource = new Resource(() => read(), 2000);
-  const waiting = $derived(resource.value?.filter(({ handled }) => !handled).length);
+  const waiting = $derived(
+    resource.value?.filter(({ handled, isFromState }) => !handled && !isFromState).length,
+  );
   const title = $derived(
     waiting
       ? `${plural(waiting, 'dead letter waits', 'dead letters wait')} for a redrive`

@@ -3,14 +3,18 @@
 import { listProcessors, listQueuesOrNone } from '../../api/lists';
 import { summarizeTopics, SUMMARY_TOPICS_MAX } from '../../api/topics';
 import { groupBy } from '../../collections';
-import { headersOf, textOf, type StoredRecord } from '../../records/payload';
+import { headersOf, textOf, valueOf, type StoredRecord } from '../../records/payload';
 import { DEAD_LETTER_TOPIC } from '../queues/queue';
+
+const STATE_TOPIC = /^__processor\..+\.state$/;
 
 export interface DeadLetter {
   record: StoredRecord;
   error: string;
   /** The position of the original record. Absent if its topic never stored it. */
   origin?: { topic: string; partition: number; offset: number };
+  /** Whether it holds a row or a timer of a processor, which a redrive does not send to any source. */
+  isFromState: boolean;
   module?: string;
   group?: string;
   attempts?: string;
@@ -38,12 +42,26 @@ export function readLetter(record: StoredRecord, progress: RedriveProgress): Dea
             offset: Number(headers.get('original_offset')),
           }
         : undefined,
+    isFromState: STATE_TOPIC.test(topic ?? ''),
     module: headers.get('module'),
     group: headers.get('group'),
     attempts: headers.get('attempts'),
     redriveCount: Number(headers.get('redrive_count')) || 0,
     handled: record.offset < (progress.get(record.partition) ?? 0),
   };
+}
+
+/**
+ * Whether a dead letter reports a row that `aggregator` could not compute. The processor keeps the row's
+ * accumulator, and writes the row when the aggregator works again. Without an accumulator, it keeps nothing.
+ */
+export function isUnwrittenRow(
+  { isFromState, module, record }: DeadLetter,
+  aggregator?: string | null,
+): boolean {
+  if (!isFromState || !module || !aggregator || !valueOf(record)) return false;
+  // A rollback may change the version or the digest after the name.
+  return module.split('@')[0] === aggregator.split('@')[0];
 }
 
 /** Groups dead letters whose errors differ only in numbers, most frequent first. */

@@ -378,7 +378,7 @@ function describeWindow({ tumbling, hopping, sliding, session }: Schemas['Proces
   const grace = (tumbling ?? hopping ?? sliding ?? session)?.grace_ms;
   const offset = (tumbling ?? hopping)?.offset_ms;
   const shift = offset ? `offset ${offset < 0 ? '-' : ''}${formatDuration(Math.abs(offset))}, ` : '';
-  const note = shift + (grace ? `grace ${formatDuration(grace)}` : 'no grace');
+  const note = shift + describeGrace(grace);
   if (tumbling) return { name: `tumbling ${formatDuration(tumbling.size_ms)}`, note };
   if (hopping)
     return {
@@ -387,6 +387,11 @@ function describeWindow({ tumbling, hopping, sliding, session }: Schemas['Proces
     };
   if (sliding) return { name: `sliding ${formatDuration(sliding.difference_ms)}`, note };
   return { name: 'session', note: `gap ${formatDuration(session?.gap_ms ?? 0)}, ${note}` };
+}
+
+function describeGrace(ms?: number | null): string {
+  if (typeof ms !== 'number') return 'default grace';
+  return ms > 0 ? `grace ${formatDuration(ms)}` : 'no grace';
 }
 
 function describeAggregate(aggregate: Schemas['ProcessorAggregate']): Pick<Stage, 'name' | 'link'> {

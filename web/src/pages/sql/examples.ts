@@ -32,7 +32,7 @@ const DEMO = [
 
 const DEMO_JOIN = {
   title: 'A join with a table, live',
-  sql: 'LIVE SELECT n.name, COUNT(*) AS quakes, MAX(q.magnitude) AS strongest,\n  LATEST_BY_OFFSET(q.place) AS newest\nFROM earthquakes q\nJOIN networks FOR CURRENT ROWS n ON q.network = n.code\nGROUP BY n.name\nORDER BY quakes DESC, n.name;',
+  sql: 'LIVE SELECT n.name, COUNT(*) AS quakes, MAX(q.magnitude) AS strongest,\n  LATEST_BY_OFFSET(q.place) AS newest\nFROM earthquakes q\nJOIN networks n ON q.network = n.code\nGROUP BY n.name\nORDER BY quakes DESC, n.name;',
 };
 
 export function examplesFor(names: string[]): { title: string; sql: string }[] {

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::rows::SqlAggregate;
-use crate::strict::{object_if_there, whole, whole_if_there, whole_within, word_or_object};
+use crate::strict::{object_if_there, whole_if_there, whole_within, word_or_object};
 
 /// The key by which records are grouped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -29,7 +29,7 @@ pub enum KeyWord {
     Key,
 }
 
-/// A key built from fields of a record. A record that lacks one of the fields is skipped and counted.
+/// A key built from fields of a record. A missing field counts as null, and null is a group like any other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JsonKey {
@@ -89,9 +89,10 @@ pub struct TumblingWindow {
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub size_ms: u64,
-    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
-    #[serde(default, deserialize_with = "whole")]
-    pub grace_ms: u64,
+    /// The grace period: how long a window still accepts records after its end, in stream time. Final rows require it.
+    /// Without it, a window stays open for 24 hours of real time after stream time has passed its end.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
     /// Shifts the start of each window later by this much, or earlier if it is negative. For example, -3600000 aligns
     /// daily windows with the time zone +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
@@ -110,9 +111,10 @@ pub struct HoppingWindow {
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub advance_ms: u64,
-    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
-    #[serde(default, deserialize_with = "whole")]
-    pub grace_ms: u64,
+    /// The grace period: how long a window still accepts records after its end, in stream time. Final rows require it.
+    /// Without it, a window stays open for 24 hours of real time after stream time has passed its end.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
     /// Shifts the start of each window later by this much, or earlier if it is negative. For example, -3600000 aligns
     /// daily windows with the time zone +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
@@ -127,9 +129,10 @@ pub struct SlidingWindow {
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub difference_ms: u64,
-    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
-    #[serde(default, deserialize_with = "whole")]
-    pub grace_ms: u64,
+    /// The grace period: how long a window still accepts records after its end, in stream time. Final rows require it.
+    /// Without it, a window stays open for 24 hours of stream time.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
 }
 
 /// Session windows, each of which spans the first to the last record of a period of activity.
@@ -140,9 +143,10 @@ pub struct SessionWindow {
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub gap_ms: u64,
-    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
-    #[serde(default, deserialize_with = "whole")]
-    pub grace_ms: u64,
+    /// The grace period: how long a window still accepts records after its end, in stream time. Final rows require it.
+    /// Without it, a window stays open for 24 hours of real time after stream time has passed its end.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
 }
 
 /// What a processor computes for each group and window. Set exactly one of `count`, `sum`, `min`, `max`, `avg`, `sql`
@@ -221,6 +225,23 @@ pub enum SinkKeyWord {
     Window,
     /// The group key.
     Group,
+}
+
+impl ProcessorWindow {
+    /// The stated grace period, whichever kind the window is.
+    pub fn grace_ms(&self) -> Option<u64> {
+        let Self { tumbling, hopping, sliding, session } = self;
+        let of_fixed_size = tumbling.and_then(|window| window.grace_ms).or(hopping.and_then(|window| window.grace_ms));
+        of_fixed_size.or(sliding.and_then(|window| window.grace_ms)).or(session.and_then(|window| window.grace_ms))
+    }
+
+    /// Removes the grace period.
+    pub fn clear_grace(&mut self) {
+        self.tumbling.iter_mut().for_each(|window| window.grace_ms = None);
+        self.hopping.iter_mut().for_each(|window| window.grace_ms = None);
+        self.sliding.iter_mut().for_each(|window| window.grace_ms = None);
+        self.session.iter_mut().for_each(|window| window.grace_ms = None);
+    }
 }
 
 impl<'de> Deserialize<'de> for GroupBy {

@@ -80,10 +80,11 @@ pub struct ProcessorDocument {
     #[schema(minimum = 1)]
     pub idle_ms: Option<u64>,
     /// Whether all tasks share one stream time, so that records with any key close the windows of all keys. It has the
-    /// same requirements as `idle_ms`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub shared_time: bool,
-    /// Where late records go. If absent, they are only counted. Requires `window`, `over` or a stream-stream join.
+    /// same requirements as `idle_ms`. Defaults to true for results that wait: final rows, `over`, and outer joins of
+    /// streams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_time: Option<bool>,
+    /// Where late records go. If absent, they are only counted. Requires `window`, `over` or a join with a stream.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     pub late: Option<LateRecords>,
     /// Steps that are applied to the results.

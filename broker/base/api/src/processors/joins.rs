@@ -28,11 +28,13 @@ pub struct ProcessorJoin {
     /// For a stream-stream join: how much later than the left row a matching right row may be.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     pub after_ms: Option<u64>,
-    /// For a stream-stream join: how much longer a row waits for matches, in stream time, with a default of 60000. For
-    /// a stream-table join: how long reading the stream is delayed, in wall-clock time, with a default of 0.
+    /// For a stream-stream join: how much longer a row waits for matches, in stream time. An outer join requires it,
+    /// and an inner join has a default of 24 hours. For a stream-table join: how long reading the stream is delayed, in
+    /// wall-clock time, with a default of 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     pub grace_ms: Option<u64>,
-    /// For a stream-table join: how long replaced table rows are kept, in stream time. Defaults to 60000.
+    /// For a stream-table join: how long replaced table rows are kept, in stream time. Without it, they are kept
+    /// for 24 hours of real time after stream time has passed their end.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     pub history_ms: Option<u64>,
     /// For a foreign-key join: whether a result takes the time of its left row. Otherwise it takes the later of the two

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use super::document::ProcessorStep;
 use super::rows::{ProcessorRow, RowKindWord, is_default};
-use crate::strict::{object, whole};
+use crate::strict::{object, whole, whole_if_there};
 
 /// One input of a union: the rows that steps produce from a source. The JSON rows of all inputs together replace the
 /// source records, as with `UNION ALL`. If they are read as a table, each gets its own key. If they are read as a
@@ -61,14 +61,14 @@ pub struct ProcessorRank {
 /// time order. A result's key consists of its `PARTITION BY` values.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(example = json!({"input": "id STRING, at TIMESTAMP, level DOUBLE", "calls": "LAG(level) OVER (PARTITION BY id ORDER BY at) AS before"}))]
+#[schema(example = json!({"input": "id STRING, at TIMESTAMP, level DOUBLE", "calls": "LAG(level) OVER (PARTITION BY id ORDER BY at) AS before", "grace_ms": 5000}))]
 pub struct ProcessorOver {
     /// The columns of the rows after the steps.
     pub input: String,
     /// `OVER` calls on the `input` columns, each followed by `AS` and a name. All calls must have the same
     /// `PARTITION BY` and `ORDER BY`. The first `ORDER BY` column must hold the row's event time.
     pub calls: String,
-    /// How long a row waits for earlier rows that arrive out of order, in stream time. Defaults to 0.
-    #[serde(default, deserialize_with = "whole", skip_serializing_if = "is_default")]
-    pub grace_ms: u64,
+    /// How long a row waits for earlier rows that arrive out of order, in stream time. It is required.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
 }

@@ -24,7 +24,8 @@ const SUM_BYTES: usize = 40;
 pub enum NativeAggregator {
     /// The number of records, including tombstones.
     Count,
-    /// The sum. It is an exact integer while all numbers are 64-bit integers.
+    /// The sum; null without numbers. It is an exact integer while all numbers are 64-bit integers. Otherwise only the
+    /// result is rounded, so the order of the records does not matter.
     Sum(JsonPointer),
     /// The smallest number, with its original digits; null without numbers.
     Min(JsonPointer),
@@ -38,20 +39,10 @@ impl NativeAggregator {
     pub fn build(self) -> Arc<dyn Aggregator> {
         match self {
             Self::Count => Arc::new(Native(Count)),
-            Self::Sum(pointer) => Arc::new(Native(Sum { pointer, worth: Worth::Total })),
-            Self::Avg(pointer) => Arc::new(Native(Sum { pointer, worth: Worth::Mean })),
-            Self::Min(pointer) => Arc::new(Native(Extreme { pointer, wanted: Ordering::Less })),
-            Self::Max(pointer) => Arc::new(Native(Extreme { pointer, wanted: Ordering::Greater })),
-        }
-    }
-
-    /// Like `build`, but a sum or a mean rounds only its result. Each addition costs more, and [`RangeFold`] needs far
-    /// fewer of them. Both forms read each other's accumulators.
-    pub fn build_exact(self) -> Arc<dyn Aggregator> {
-        match self {
             Self::Sum(pointer) => Arc::new(Native(ExactSum(Sum { pointer, worth: Worth::Total }))),
             Self::Avg(pointer) => Arc::new(Native(ExactSum(Sum { pointer, worth: Worth::Mean }))),
-            other => other.build(),
+            Self::Min(pointer) => Arc::new(Native(Extreme { pointer, wanted: Ordering::Less })),
+            Self::Max(pointer) => Arc::new(Native(Extreme { pointer, wanted: Ordering::Greater })),
         }
     }
 }
@@ -341,9 +332,9 @@ impl Fold for Sum {
     fn value(&self, state: &Sums, out: &mut Vec<u8>) {
         let count = state.integer_count.saturating_add(state.double_count);
         match self.worth {
+            _ if count == 0 => out.extend_from_slice(b"null"),
             Worth::Total if state.double_count == 0 => write_number(state.integers, out),
             Worth::Total => write_number(state.integers as f64 + state.doubles, out),
-            Worth::Mean if count == 0 => out.extend_from_slice(b"null"),
             Worth::Mean => write_number((state.integers as f64 + state.doubles) / count as f64, out),
         }
     }

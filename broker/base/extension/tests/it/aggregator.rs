@@ -82,7 +82,7 @@ fn numbers_in_quotes_count_and_the_value_is_valid_json() {
 
 #[test]
 fn values_that_are_not_numbers_are_ignored() {
-    assert_eq!(worths(&["\"5 EUR\"", "null", "words", "[1]", "true"]), ["0", "null", "null", "null"]);
+    assert_eq!(worths(&["\"5 EUR\"", "null", "words", "[1]", "true"]), ["null"; 4]);
 }
 
 #[test]
@@ -129,12 +129,12 @@ proptest! {
         let texts: Vec<String> = integers.iter().map(i64::to_string).collect();
         let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
         let [sum, min, max, _] = worths(&texts);
-        prop_assert_eq!(sum, integers.iter().copied().map(i128::from).sum::<i128>().to_string());
+        prop_assert_eq!(sum, or_null(integers.iter().copied().map(i128::from).reduce(|sum, next| sum + next)));
         prop_assert_eq!(min, or_null(integers.iter().min()));
         prop_assert_eq!(max, or_null(integers.iter().max()));
     }
 }
 
-fn or_null(extreme: Option<&i64>) -> String {
-    extreme.map_or("null".to_owned(), i64::to_string)
+fn or_null(number: Option<impl ToString>) -> String {
+    number.map_or_else(|| "null".to_owned(), |number| number.to_string())
 }

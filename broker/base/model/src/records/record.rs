@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::RecordPart;
 
+/// The key of a row whose only key column is NULL. It is a noncharacter, so no text has it.
+pub const NULL_KEY: &str = "\u{FFFE}";
+
 /// A header. A record may have several with the same name, and their order is kept.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Header {

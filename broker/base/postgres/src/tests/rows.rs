@@ -197,7 +197,10 @@ fn transactions_and_relations_are_read_whole_or_not_at_all() {
     let commit = [&b"C\0"[..], &9_u64.to_be_bytes(), &12_u64.to_be_bytes(), &time].concat();
     let truncate = b"T\0\0\0\x02\0\0\0\0\x07\0\0\0\x08";
     let relation = b"R\0\0\0\x07public\0orders\0d\0\x01\x01a\0\0\0\0\x17\xff\xff\xff\xff";
-    assert_eq!(Change::parse(&begin), Ok(Change::Begin { commit: Lsn(9), xid: 256 }));
+    assert_eq!(
+        Change::parse(&begin),
+        Ok(Change::Begin { commit: Lsn(9), time: levada_model::Timestamp(946_684_800_001), xid: 256 })
+    );
     assert_eq!(Change::parse(&commit), Ok(Change::Commit { end: Lsn(12) }));
     assert_eq!(Change::parse(truncate), Ok(Change::Truncate { tables: vec![7, 8] }));
     for bytes in [&begin[..], &commit, truncate, relation] {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_metadata::{
-    Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, TopicImage, TrialImage,
-    VersionNumbers,
+    Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, ReadPositions, TopicImage,
+    TrialImage, VersionNumbers,
 };
 use levada_model::json::trees;
 use levada_model::{ClusterId, ModuleName, NameError, PartitionIndex, Principal, ProducerId, TopicId, TopicName};
 use levada_replication::Nodes;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
@@ -27,7 +27,7 @@ const CLUSTER_FORMAT: u32 = 13;
 /// The format of the cluster's row until the upgrade is final. Afterwards, the previous release stops at this row.
 const PREVIOUS_CLUSTER_FORMAT: u32 = 12;
 const TOPIC_FORMAT: u32 = 5;
-/// The format of a topic without mixed keys, which the previous release reads.
+/// The format of a topic without mixed keys and without readers, which the previous release reads.
 const PREVIOUS_TOPIC_FORMAT: u32 = 4;
 const PARTITION_FORMAT: u32 = 3;
 const MODULE_FORMAT: u32 = 4;
@@ -72,8 +72,11 @@ struct TopicRow {
     config: std::collections::BTreeMap<String, Value>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     follows_confluent: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_page_writes: bool,
+    /// Only rows of 0.4.0 have it.
+    #[serde(default, skip_serializing)]
+    has_page_writes: IgnoredAny,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    readers: Vec<ReadPositions>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_mixed_keys: bool,
     /// The partitions, which only format 1 stores in this row.
@@ -134,23 +137,32 @@ pub(crate) fn decode_identity(value: &[u8]) -> Result<(Identity, bool), String> 
 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.
 pub(crate) fn encode_topic(topic: &TopicImage) -> Vec<u8> {
-    let &TopicImage { id, version, follows_confluent, has_page_writes, has_mixed_keys, .. } = topic;
+    let &TopicImage { id, version, follows_confluent, has_mixed_keys, .. } = topic;
     let config = topic.config.clone();
-    let format = if has_mixed_keys { TOPIC_FORMAT } else { PREVIOUS_TOPIC_FORMAT };
-    encode(
-        format,
-        TopicRow { id, version, config, follows_confluent, has_page_writes, has_mixed_keys, partitions: Vec::new() },
-    )
+    let readers = topic.readers.clone();
+    let format = if has_mixed_keys || !readers.is_empty() { TOPIC_FORMAT } else { PREVIOUS_TOPIC_FORMAT };
+    let partitions = Vec::new();
+    let row = TopicRow {
+        id,
+        version,
+        config,
+        follows_confluent,
+        has_page_writes: IgnoredAny,
+        readers,
+        has_mixed_keys,
+        partitions,
+    };
+    encode(format, row)
 }
 
 /// Reads a topic's row. The topic has partitions if the row is one of format 1.
 pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, TopicImage), String> {
-    let TopicRow { id, version, config, follows_confluent, has_page_writes, has_mixed_keys, partitions } =
+    let TopicRow { id, version, config, follows_confluent, has_page_writes, readers, has_mixed_keys, partitions } =
         decode(TOPIC_FORMAT, value)?;
     let partitions = partitions.into_iter().map(Arc::new).collect();
     Ok((
         name(key, TopicName::new)?,
-        TopicImage { id, version, config, follows_confluent, has_page_writes, has_mixed_keys, partitions },
+        TopicImage { id, version, config, follows_confluent, readers, has_page_writes, has_mixed_keys, partitions },
     ))
 }
 

@@ -203,8 +203,8 @@ fn persist_topics(write: &WriteTransaction, old: &Image, new: &Image) -> Result<
         let Some(topic) = topic else { continue };
         let was = was.filter(|was| was.id == topic.id);
         if was.is_none_or(|was| {
-            (was.version, &was.config, was.has_page_writes, was.has_mixed_keys)
-                != (topic.version, &topic.config, topic.has_page_writes, topic.has_mixed_keys)
+            (was.version, &was.config, &was.readers, was.has_mixed_keys)
+                != (topic.version, &topic.config, &topic.readers, topic.has_mixed_keys)
         }) {
             topics.insert(name.as_str().as_bytes(), &*rows::encode_topic(topic))?;
         }

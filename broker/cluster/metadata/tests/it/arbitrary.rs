@@ -16,7 +16,7 @@ mod topics;
 
 use std::sync::Arc;
 
-use levada_metadata::{Command, Flaw, Image, ModuleUse, ResetImage, ResultUpdate, Rollback, TrialImage};
+use levada_metadata::{Command, Flaw, Image, ModuleUse, ReadPositions, ResetImage, ResultUpdate, Rollback, TrialImage};
 use levada_model::{
     DefinitionKind, FEATURE_LEVEL, FeatureLevel, Incarnation, ProjectMember, ProjectName, TopicId, TopicName,
 };
@@ -53,6 +53,12 @@ pub(crate) fn command(seed: u64, image: &Image) -> RandomCommand {
 }
 
 impl Draw<'_> {
+    fn read_positions(&mut self) -> ReadPositions {
+        let processor = levada_model::ProcessorName::new("p").expect("a name");
+        let offsets = self.list(0..3, |draw| levada_model::Offset(draw.below(9)));
+        ReadPositions { processor, reset_epoch: self.below(2), offsets }
+    }
+
     fn project_member(&mut self) -> ProjectMember {
         let names = [
             (DefinitionKind::Declaration, self.topic_name().to_string()),
@@ -191,6 +197,7 @@ impl Draw<'_> {
             10 => ChangeTiers(self.list(1..3, Self::tier_entry)),
             3 => CommitTable { topic: topic.id, version: self.near(table_version), commit: self.table_commit() },
             1 => NotePageWrites { topic: topic.id },
+            1 => NoteReadPositions(vec![(topic.id, self.list(0..2, Self::read_positions))]),
             1 => NoteMixedKeys { topic: topic.id },
             1 => NoteDefaultRetention { ms: 60_000 },
             1 => OwnTable { name: topic.name, owner: self.owner() },

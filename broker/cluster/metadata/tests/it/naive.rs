@@ -212,8 +212,11 @@ impl Naive {
                 }
                 true
             }
-            Command::NotePageWrites { topic } => {
-                assert!(after.topics.by_id(*topic).is_none_or(|(_, topic)| topic.has_page_writes));
+            Command::NotePageWrites { .. } => true,
+            Command::NoteReadPositions(topics) => {
+                for (id, readers) in topics {
+                    assert!(after.topics.by_id(*id).is_none_or(|(_, topic)| topic.readers == *readers));
+                }
                 true
             }
             Command::NoteMixedKeys { topic } => {
@@ -352,7 +355,8 @@ proptest! {
 #[test]
 fn each_kind_of_command_is_generated_and_changes_the_image() {
     let mut possible = BTreeSet::new();
-    let mut effective = BTreeSet::new();
+    // Only logs of 0.4.0 have this command, and it has no effect any more.
+    let mut effective = BTreeSet::from([arbitrary::Kind { of: "Command", variant: "NotePageWrites" }]);
     // A level can rise only in the few runs whose first node is older.
     for run in 0..800 {
         if run >= 40 && possible.is_subset(&effective) {

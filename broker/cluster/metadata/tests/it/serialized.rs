@@ -50,6 +50,7 @@ fn spec() -> ProcessorSpec {
         steps: vec![filter, transform],
         operator: None,
         sink: topic("large"),
+        keeps_null_keys: false,
         sink_format: None,
         on_error: OnError { attempts: 3, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,
@@ -402,4 +403,13 @@ fn an_unknown_form_is_an_error() {
         let read = Command::from_bytes(unknown.as_bytes());
         assert_matches!(read, Err(SerializedError::Invalid(_)), "{unknown}: {read:?}");
     }
+}
+
+#[test]
+fn a_topic_of_0_4_0_is_read_with_its_page_writes_and_written_without_readers() {
+    let earlier = json!({"id": Uuid::nil(), "version": 1, "config": {}, "partitions": []});
+    let mut with_page_writes = earlier.clone();
+    with_page_writes["has_page_writes"] = json!(true);
+    let topic: levada_metadata::TopicImage = serde_json::from_value(with_page_writes).expect("it is read");
+    assert_eq!(json!(topic), earlier);
 }

@@ -87,16 +87,37 @@ pub enum CompactError {
     Fenced(Arc<str>),
 }
 
+/// What a compaction keeps for readers that are behind.
+#[derive(Clone, Copy, Debug)]
+pub struct CompactionHold {
+    /// Tombstones from this offset on stay, also when their time is over.
+    pub tombstones_from: Offset,
+    /// All records from this offset on stay, and replace no earlier ones.
+    pub versions_from: Offset,
+}
+
+impl CompactionHold {
+    /// Keeps nothing.
+    pub const NONE: Self = Self { tombstones_from: Offset(u64::MAX), versions_from: Offset(u64::MAX) };
+}
+
 impl Partition {
+    /// The end of the records that are too old to be held for a reader. Blocks.
+    pub fn end_of_compaction_holds(&self) -> Result<Offset, CompactError> {
+        let now = self.directory.deletion_range().earliest;
+        let end = self.reader.end_of_overdue(now, levada_model::limits::COMPACTION_HOLD_MS_MAX);
+        end.map_err(|error| CompactError::Failed(error.to_string().into()))
+    }
+
     /// Compacts the log if that is due, in as many passes as the memory for keys requires. With `forced` the active
     /// segment is rolled, and clean segments are compacted again. Returns none if no pass was needed, or compaction is
-    /// paused. Tombstones from `kept_from` on stay, also when their time is over. Blocks for the whole time.
-    pub fn compact(&self, forced: bool, kept_from: Offset) -> Result<Option<CompactionPass>, CompactError> {
+    /// paused. Blocks for the whole time.
+    pub fn compact(&self, forced: bool, hold: CompactionHold) -> Result<Option<CompactionPass>, CompactError> {
         self.check_available().map_err(CompactError::Unavailable)?;
         let Some(_running) = self.compaction.begin(forced)? else { return Ok(None) };
         let accepts_loss = forced && self.compaction.accepts_loss.swap(false, Ordering::AcqRel);
         let on_damage = if accepts_loss { OnDamage::DropRecords } else { OnDamage::Fail };
-        let cleaned = self.passes(forced, on_damage, kept_from);
+        let cleaned = self.passes(forced, on_damage, hold);
         match &cleaned {
             Ok(_) => self.compaction.passes.lock().failure = None,
             Err(CompactError::Failed(reason)) => self.note_failure(reason),
@@ -189,11 +210,11 @@ impl Partition {
         &self,
         forced: bool,
         on_damage: OnDamage,
-        kept_from: Offset,
+        hold: CompactionHold,
     ) -> Result<Option<CompactionPass>, CompactError> {
         let mut whole: Option<CompactionPass> = None;
         // What a pass leaves because of its memory is still dirty, so only the first pass has to be forced.
-        while let Some(pass) = self.pass(forced && whole.is_none(), on_damage, kept_from)? {
+        while let Some(pass) = self.pass(forced && whole.is_none(), on_damage, hold)? {
             let done = pass.is_done;
             whole = Some(joined(whole.unwrap_or_default(), pass));
             if done {
@@ -207,13 +228,13 @@ impl Partition {
         &self,
         forced: bool,
         on_damage: OnDamage,
-        kept_from: Offset,
+        hold: CompactionHold,
     ) -> Result<Option<CompactionPass>, CompactError> {
         loop {
             let now = self.directory.deletion_range();
             let stable = self.last_stable_offset();
             let limit = self.compaction.passes.lock().limits.iter().filter_map(Weak::upgrade).min();
-            let bound = limit.map_or(stable, |limit| stable.min(*limit));
+            let bound = limit.map_or(stable, |limit| stable.min(*limit)).min(hold.versions_from);
             // Without a readable state no pass would be planned, as if none were needed.
             self.reader
                 .compaction_state(now.earliest, bound)
@@ -225,6 +246,7 @@ impl Partition {
             let plan = self.holding(|log| log.plan_compaction(now, bound, forced))?;
             let Some(plan) = plan else { return Ok(None) };
             let followers_need = self.replica.lock().leader().and_then(Leader::compaction_bound);
+            let kept_from = hold.tombstones_from;
             let plan = plan.keep_deletions_from(followers_need.map_or(kept_from, |from| from.min(kept_from)));
             let plan = match on_damage {
                 OnDamage::Fail => plan,

@@ -42,7 +42,7 @@ pub(crate) async fn failure(append: JoinHandle<AppendResults>) -> (ClusterCause,
 /// Compacts until the time of the tombstones is over.
 fn compact_fully(node: &Node) {
     for _ in 0..2 {
-        node.partition.compact(true, Offset(u64::MAX)).expect("it is compacted");
+        node.partition.compact(true, levada_partition::CompactionHold::NONE).expect("it is compacted");
         node.clock.time.advance(10);
     }
 }

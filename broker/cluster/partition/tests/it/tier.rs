@@ -239,9 +239,9 @@ async fn a_pause_keeps_all_passes_from_beginning_but_a_requested_one() {
     follower.catch_up(leader).await;
     maintain(leader);
     let pause = leader.partition.pause_compaction().expect("no pass runs");
-    assert!(leader.partition.compact(false, Offset(u64::MAX)) == Ok(None) && pause.is_intact());
+    assert!(leader.partition.compact(false, levada_partition::CompactionHold::NONE) == Ok(None) && pause.is_intact());
     drop(pause);
-    assert!(leader.partition.compact(false, Offset(u64::MAX)).is_ok_and(|pass| pass.is_some()));
+    assert!(leader.partition.compact(false, levada_partition::CompactionHold::NONE).is_ok_and(|pass| pass.is_some()));
     let pause = leader.partition.pause_compaction().expect("no pass runs");
-    assert!(leader.partition.compact(true, Offset(u64::MAX)).is_ok() && !pause.is_intact());
+    assert!(leader.partition.compact(true, levada_partition::CompactionHold::NONE).is_ok() && !pause.is_intact());
 }

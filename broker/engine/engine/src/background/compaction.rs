@@ -15,9 +15,10 @@ use std::time::Duration;
 
 use levada_engine_errors::TopicError;
 use levada_log::{CompactionPass, CompactionState, Journal, UncompactedReason};
-use levada_model::{PartitionIndex, TopicName, Vital, ordered};
+use levada_metadata::UnreadRecords;
+use levada_model::{Offset, PartitionIndex, TopicName, Vital, ordered};
 use levada_node_context::Context;
-use levada_partition::{CompactError, FenceError, Partition, PassFailure, remedy};
+use levada_partition::{CompactError, CompactionHold, FenceError, Partition, PassFailure, remedy};
 use levada_running_coordinators::{GroupKind, Kind, TransactionKind};
 use levada_threads::{run_blocking, spawn_task};
 use levada_topic_catalog::{Topic, TopicState};
@@ -214,12 +215,16 @@ impl Cleaner {
     }
 
     /// Tombstones wait for the topic's table, as retention does. Otherwise the table would keep the row of a deleted
-    /// key.
+    /// key. Unless the pass is forced, the records that a processor has not read wait too, up to an age.
     fn run_pass(&self, partition: &Partition, forced: bool) -> PassResult {
         let _pass = self.pass.lock();
         let (topic, index) = partition.key();
-        let kept_from = self.context.upgrade().ok_or(CompactError::Gone)?.metadata.image().kept_from(topic, index);
-        partition.compact(forced, kept_from)
+        let image = self.context.upgrade().ok_or(CompactError::Gone)?.metadata.image();
+        let unread = if forced { UnreadRecords::NONE } else { image.unread_records(topic, index) };
+        let aged_end = if unread == UnreadRecords::NONE { Offset(0) } else { partition.end_of_compaction_holds()? };
+        let kept_from = image.kept_from(topic, index).min(unread.tombstones_from.max(aged_end));
+        let versions_from = unread.versions_from.max(aged_end);
+        partition.compact(forced, CompactionHold { tombstones_from: kept_from, versions_from })
     }
 }
 

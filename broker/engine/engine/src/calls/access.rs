@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::Engine;
 
 /// How long a change waits for the other nodes to apply it. A node that takes longer applies it later.
-pub(super) const SPREAD_WAIT_MAX: Duration = Duration::from_secs(1);
+const SPREAD_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What a principal may do now.
 #[derive(Clone, Debug, PartialEq, Eq)]

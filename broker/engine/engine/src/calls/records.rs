@@ -36,9 +36,6 @@ impl Engine {
     ) -> Result<Produced, ProduceError> {
         let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
-        if who.acts_for_ticket() {
-            Box::pin(self.note_page_writes(topic)).await;
-        }
         Ok(self.parts.writer.begin(who, topic, request).await?.produced().await)
     }
 
@@ -56,9 +53,6 @@ impl Engine {
     ) -> Result<Accepted, ProduceError> {
         let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
-        if who.acts_for_ticket() {
-            Box::pin(self.note_page_writes(topic)).await;
-        }
         self.parts.writer.begin(who, topic, request).await
     }
 

@@ -7,7 +7,6 @@ use levada_access::{AccessChange, Ticket, TicketKey};
 use levada_access_control::random;
 use levada_api::echo;
 use levada_engine_errors::AccessError;
-use levada_metadata::Command;
 use levada_model::limits::{
     TICKET_BYTES_MAX, TICKET_LIFETIME_MS_MAX, TICKET_QUERIES_MAX, TICKET_QUERY_NAME_BYTES_MAX, TICKET_RIGHTS_BYTES_MAX,
     TICKET_SUBJECT_BYTES_MAX, TICKET_TOPICS_MAX, TICKET_WRITES_MAX,
@@ -15,10 +14,8 @@ use levada_model::limits::{
 use levada_model::{
     DenialCause, Denied, Header, Login, Operation, Principal, Record, Resource, TicketRights, TicketSubject, TopicName,
 };
-use levada_node_context::CatchUp;
 use levada_threads::boxed;
 
-use super::access::SPREAD_WAIT_MAX;
 use super::credentials::Issued;
 use crate::engine::Engine;
 use crate::write::produce::{Idempotence, ProduceRecord, ProduceRequest};
@@ -113,22 +110,6 @@ impl Engine {
             record.headers.clone_from(&headers);
         }
         Ok(maker)
-    }
-
-    /// Tells all nodes, before a ticket bearer's first record, that they must not trust the event times of this topic.
-    /// After a failure, the next write tries again.
-    #[boxed]
-    pub(super) async fn note_page_writes(&self, name: &TopicName) {
-        let context = &self.parts.context;
-        let image = context.metadata.image();
-        let Some(topic) = image.topics.get(name) else { return };
-        if topic.has_page_writes {
-            return;
-        }
-        match context.metadata.propose(Command::NotePageWrites { topic: topic.id }).await {
-            Ok(_) => drop(context.ask_others(&CatchUp, SPREAD_WAIT_MAX).await),
-            Err(error) => tracing::debug!(topic = %name, %error, "the writes of pages were not noted"),
-        }
     }
 }
 

@@ -76,7 +76,9 @@ async fn compact(disk: &Disk, engine: &Engine, passes: usize) -> u64 {
             disk.clock.advance(25 * 60 * 60 * 1_000);
         }
         let partition = written.replica().expect("it is here");
-        let pass = run_blocking(move || partition.compact(true, Offset(u64::MAX))).await.expect("it can be compacted");
+        let pass = run_blocking(move || partition.compact(true, levada_partition::CompactionHold::NONE))
+            .await
+            .expect("it can be compacted");
         removed += pass.map_or(0, |pass| pass.before_records - pass.after_records);
     }
     removed

@@ -171,7 +171,7 @@ fn each_door_gives_the_same_value_or_the_same_message() {
                 Is(ms) if message.contains("before 1970") => message.contains(&Timestamp(ms as i64).to_iso()),
                 Is(number) => value == Some(number) && message.is_empty(),
                 Null => value.is_none() && (message.is_empty() || message.contains("it has null there")),
-                OtherUnit(unit) => value == Some(TIME) || message.contains(&format!("but looks like {unit}")),
+                OtherUnit(unit) => value == Some(TIME) || message.contains(&format!("looks like {unit}")),
                 Invalid(words) => value.is_none() && message.contains(words),
             };
             if !is_right {
@@ -309,7 +309,8 @@ fn processor(input: &Input<'_>) -> Option<Reading> {
     let run = input.server.pipe(&["processor", "dry-run", "-", "--output=json"], document.to_string()).json();
     let row = &run["rows"][0];
     let value = if input.kind == Time { &row["timestamp"] } else { &row["value"]["value"] };
-    Some(Reading { value: value.as_f64(), message: run["warning"].as_str().unwrap_or_default().to_owned() })
+    let message = run["warning"].as_str().or(run["failed"][0]["reason"].as_str());
+    Some(Reading { value: value.as_f64(), message: message.unwrap_or_default().to_owned() })
 }
 
 fn sql(input: &Input<'_>, query: &str) -> Reading {

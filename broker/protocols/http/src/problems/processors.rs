@@ -32,6 +32,7 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         ProcessorError::ShareUsed { own, .. } => {
             Problem::new(ErrorCode::ProcessorsFull, detail).with(|m| m.limit_value = Some(own as u64))
         }
+        ProcessorError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
         ProcessorError::NoHost => Problem::new(ErrorCode::ModulesOff, detail),
         ProcessorError::Busy { possible, .. } => Problem::new(ErrorCode::Overloaded, detail).effect(effect(possible)),
         ProcessorError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),

@@ -335,7 +335,10 @@ async fn the_maker_of_a_ticket_gets_the_warnings_about_its_queries() {
         ("SELECT n FROM sales WHERE shop = 7 AND n = NULL", "IS NULL"),
         ("SELECT COUNT(*) FROM sales WHERE shop = 7 AND ROWTIME > NOW() - INTERVAL '5' SECOND EMIT CHANGES", "NOW()"),
         ("SELECT COUNT(*) FROM clicks WHERE acton = 'hit'", "acton"),
-        ("SELECT LAG(n) OVER (ORDER BY ROWTIME) FROM sales WHERE shop = 7 EMIT CHANGES", "no cursor"),
+        (
+            "SELECT LAG(n) OVER (ORDER BY ROWTIME GRACE PERIOD 1 SECOND) FROM sales WHERE shop = 7 EMIT CHANGES",
+            "no cursor",
+        ),
     ] {
         let created = shop.try_ticket(&json!({ "queries": { "mine": { "sql": sql } } })).await.expect(201).json();
         let mut warnings = created["warnings"].as_array().expect(sql).iter();

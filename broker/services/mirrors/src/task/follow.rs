@@ -177,12 +177,13 @@ impl<'a> Follower<'a> {
             }
         };
         match (Change::parse(&bytes).map_err(Halt::of_stream)?, &mut self.transaction) {
-            (Change::Begin { xid, .. }, None) => {
+            (Change::Begin { xid, time, .. }, None) => {
                 if self.unchecked.len() == UNCHECKED_TRANSACTIONS_MAX {
                     self.unchecked.drain(..UNCHECKED_TRANSACTIONS_MAX / 2);
                 }
                 self.unchecked.push(xid);
                 self.changes.xid = xid;
+                self.changes.writer.commit_time = Some(time);
                 self.transaction = Some(0);
             }
             (Change::Begin { .. }, Some(_)) | (_, None) => {
@@ -198,6 +199,7 @@ impl<'a> Follower<'a> {
                     Change::Relation(relation) => Box::pin(self.describe(&relation)).await?,
                     Change::Commit { end, .. } => {
                         self.source.position = self.source.position.max(end);
+                        self.changes.writer.commit_time = None;
                         self.transaction = None;
                     }
                     Change::Begin { .. } | Change::Other => {}

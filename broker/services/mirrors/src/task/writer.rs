@@ -51,8 +51,11 @@ pub(super) struct Writer {
     /// Each with its expected offset, and its size.
     pending: VecDeque<(AcceptedAppend, Offset, usize)>,
     pending_bytes: usize,
-    /// The timestamp of the unsent records.
+    /// When the first of the unsent records was written.
     now: Timestamp,
+    /// When the transaction whose changes it writes committed in the database. That is their timestamp, unless the
+    /// database's clock is ahead.
+    pub(super) commit_time: Option<Timestamp>,
 }
 
 struct Output {
@@ -105,6 +108,7 @@ impl Writer {
             pending: VecDeque::new(),
             pending_bytes: 0,
             now: engine.now(),
+            commit_time: None,
         })
     }
 
@@ -135,7 +139,8 @@ impl Writer {
             unsent.batch_start = offset;
             unsent.large_bytes = 0;
         }
-        unsent.builders.last_mut().expect("it has one").push_parts(self.now, Some(key), value, &[]);
+        let time = self.commit_time.map_or(self.now, |time| time.min(self.now));
+        unsent.builders.last_mut().expect("it has one").push_parts(time, Some(key), value, &[]);
         let bytes = RECORD_BYTES + key.len() + value.map_or(0, <[u8]>::len);
         if bytes >= LARGE_ROW_BYTES {
             unsent.large_bytes += bytes;

@@ -13,6 +13,7 @@ use levada_streams::{StateEntry, StateQuery};
 use levada_threads::{boxed, join_all};
 
 use crate::changes::check::check;
+use crate::changes::defaults::with_one_format;
 use crate::changes::statements::StatementChange;
 use crate::document::permissions::{authorize_put, check_inputs, check_sources, describe_read_topics, why_denied};
 use crate::document::wording::in_words_of;
@@ -268,6 +269,7 @@ impl ProcessorService {
         self.engine.access().check_login(who)?;
         self.authorize_inputs(who, &spec)?;
         self.check_open()?;
+        let spec = with_one_format(&self.engine, spec);
         check(&self.engine, who, &spec, &[]).await?;
         let mut changed_rules = RulesByTopic::new();
         let compared = match compare_with {
@@ -276,7 +278,7 @@ impl ProcessorService {
                 changed_rules = changes;
                 Some(spec.clone())
             }
-            Some(CompareWith::Document(other)) => Some(*other),
+            Some(CompareWith::Document(other)) => Some(with_one_format(&self.engine, *other)),
             Some(CompareWith::Active(name)) => {
                 self.authorize_processor(who, Operation::Read, &name).await?;
                 Some(ProcessorSpec::clone(&self.processors.image(&name)?.spec))

@@ -5,18 +5,22 @@ mod modules;
 mod values;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use levada_api::SinkRow;
 use levada_engine::EngineHandle;
 use levada_extension::ModuleDigest;
-use levada_metadata::{ProcessorSpec, ProcessorStep, Then};
-use levada_model::{ModuleRef, Operation, Principal, RecordPart, Resource, SchemaId, Subject, TopicName, dead_letter};
+use levada_metadata::{Image, ProcessorImage, ProcessorSpec, ProcessorStep, Then};
+use levada_model::{
+    ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource, SchemaId, Subject, TopicName, dead_letter,
+};
 use levada_threads::{CpuWork, run_for};
 
 use crate::document::permissions::is_between_stages;
 use crate::error::ProcessorError;
 use crate::fields::WrongFields;
 use crate::parts::from_text;
+use crate::status::double_counts::updates_warning;
 use crate::steps::pipeline::Pipeline;
 use crate::steps::rules::keeps_rules;
 use modules::check_modules;
@@ -67,6 +71,43 @@ pub(crate) async fn check_steps(
     }
     let checked = check_modules(engine, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
+}
+
+/// Checks that all nodes can read a definition.
+pub(crate) fn check_upgrade(known: &Image, spec: &ProcessorSpec) -> Result<(), ProcessorError> {
+    if spec.needs_upgrade() {
+        known.nodes.require_upgrade("NULL as a group or a key, and the default grace period")?;
+    }
+    Ok(())
+}
+
+/// Checks that neither a new definition nor a reader of its sink takes each update of an aggregate for a new record.
+pub(crate) fn check_updates(
+    known: &Image,
+    name: &ProcessorName,
+    spec: &Arc<ProcessorSpec>,
+) -> Result<(), ProcessorError> {
+    let mut after = known.clone();
+    let owner = Principal::anonymous();
+    let processor = ProcessorImage { owner, version: 1, paused: false, paused_by_restore: false, spec: spec.clone() };
+    after.processors.insert(name.clone(), Arc::new(processor));
+    for (reader, processor) in after.processors.iter() {
+        let was_wrong =
+            |old: &Arc<ProcessorImage>| old.spec == processor.spec && updates_warning(known, &old.spec).is_some();
+        if let Some(warning) = updates_warning(&after, &processor.spec)
+            && !known.processors.get(reader).is_some_and(was_wrong)
+        {
+            return Err(if reader == name {
+                ProcessorError::field("/aggregate", warning.cause)
+            } else {
+                ProcessorError::field(
+                    "/sink/topic",
+                    format!("another aggregate reads these rows, and {}", warning.cause),
+                )
+            });
+        }
+    }
+    Ok(())
 }
 
 fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {

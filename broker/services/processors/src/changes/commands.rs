@@ -21,6 +21,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
 
 use super::check::check;
+use super::defaults::spec_to_store;
 use super::flaws::{end_update, flaw_warnings, processor_updates, reset_updates, update_commands};
 use super::generations::state_conflict;
 use super::rebuild_guard::check_rebuilds;
@@ -48,6 +49,7 @@ impl Processors {
         spec: ProcessorSpec,
     ) -> Result<(ProcessorInfo, bool), ProcessorError> {
         refuse_stage(&self.engine.image(), name)?;
+        let spec = spec_to_store(&self.engine, name, spec);
         let mut checked = check(&self.engine, who, &spec, &[]).await?;
         let this = self.clone();
         let who = who.clone();

@@ -10,6 +10,8 @@ use levada_metadata::{
 use levada_model::{GroupName, PartitionIndex, Principal, ProcessorName, TopicId};
 use levada_threads::random_id;
 
+use super::check::{check_updates, check_upgrade};
+use super::defaults::continues_without_null_group;
 use crate::definition::Definition;
 use crate::document::is_table;
 use crate::document::permissions::{source_topics, why_denied};
@@ -54,6 +56,12 @@ impl Processors {
         name: &ProcessorName,
         spec: &Arc<ProcessorSpec>,
     ) -> Result<Command, ProcessorError> {
+        let spec = &match continues_without_null_group(known, name) {
+            true => Arc::new(ProcessorSpec { keeps_null_keys: false, ..ProcessorSpec::clone(spec) }),
+            false => spec.clone(),
+        };
+        check_upgrade(known, spec)?;
+        check_updates(known, name, spec)?;
         let mut starts = self.new_starts(known, owner, name, spec).await?;
         let layout = if spec.has_state()
             && let Some(starts) = starts.take()

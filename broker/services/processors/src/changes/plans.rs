@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
-use levada_api::{GuaranteeWord, ProcessorDocument};
+use levada_api::{GuaranteeWord, JoinKindWord, ProcessorDocument, ProcessorWindow};
 use levada_metadata::{Image, ProcessorSpec, StateLayout};
 use levada_model::ProcessorName;
+use levada_model::limits::EARLIER_JOIN_GRACE_MS;
 use levada_sql::plan::normalize_columns;
 use levada_sql::syntax::have_same_body;
 
+use crate::kinds::join::is_of_streams;
 use crate::parts::to_text;
 
 /// The stages of a query, in order.
@@ -23,7 +25,8 @@ pub fn is_same_plan(image: &Image, query: &ProcessorName, planned: &Stages) -> b
 /// Whether a plan makes the same rows from the same records, wherever it begins and whatever it does after an error.
 pub fn gives_same_rows(image: &Image, query: &ProcessorName, planned: &Stages) -> bool {
     let stored = stored_stages(image, query);
-    documents(&stored).map(deciding_parts).eq(documents(planned).map(deciding_parts))
+    stored.len() == planned.len()
+        && documents(&stored).zip(documents(planned)).all(|(old, new)| decide_alike(&old, &new))
         && have_same_view(&stored, planned)
 }
 
@@ -56,8 +59,25 @@ fn documents(stages: &Stages) -> impl Iterator<Item = String> {
     })
 }
 
-fn deciding_parts(text: String) -> String {
-    let Ok(mut document) = text.parse::<ProcessorDocument>() else { return text };
+/// The default grace period is a way to count all records, so no earlier one makes its rows wrong.
+fn decide_alike(old: &str, new: &str) -> bool {
+    let (Ok(mut old), Ok(new)) = (old.parse::<ProcessorDocument>(), new.parse::<ProcessorDocument>()) else {
+        return old == new;
+    };
+    if new.window.as_ref().is_some_and(|window| window.grace_ms().is_none()) {
+        old.window.iter_mut().for_each(ProcessorWindow::clear_grace);
+    }
+    deciding_parts(old) == deciding_parts(new)
+}
+
+fn deciding_parts(mut document: ProcessorDocument) -> String {
+    // Only a definition of 0.4.0 lacks these.
+    if let Some(over) = &mut document.over {
+        over.grace_ms.get_or_insert(0);
+    }
+    if let Some(join) = document.join.as_mut().filter(|join| is_of_streams(join) && join.kind != JoinKindWord::Inner) {
+        join.grace_ms.get_or_insert(EARLIER_JOIN_GRACE_MS);
+    }
     normalize_columns(&mut document);
     for source in &mut document.sources {
         source.start.clear();

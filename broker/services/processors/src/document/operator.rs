@@ -1,10 +1,12 @@
 //! Converts the operator of a document, with the fields beside it: groups, windows and time. Not here: the field of
 //! each kind (`kinds`).
 
-use levada_api::{EmitWord, GroupBy, ProcessorDocument, ProcessorWindow, SinkKeyWord};
+use levada_api::{EmitWord, GroupBy, JoinKindWord, ProcessorDocument, ProcessorWindow, SinkKeyWord};
 use levada_metadata::{EmitSpec, OperatorSpec, SinkKey, WindowShape, WindowSpec};
+use levada_model::limits::GRACE_MS_DEFAULT;
 
 use crate::fields::{Errors, key_pointers, only};
+use crate::kinds::join::is_of_streams;
 use crate::kinds::plan::KindField;
 use crate::kinds::{ONE_KIND_RULE, fields_of};
 
@@ -30,7 +32,8 @@ pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Opt
             Some(EmitWord::Final) => EmitSpec::Final,
         },
         idle_ms: document.idle_ms,
-        shared_time: document.shared_time,
+        shared_time: document.shared_time.unwrap_or_else(|| has_waiting_rows(document)),
+        has_default_grace: lacks_grace(document),
         state_bytes_max: document.aggregate.as_ref().and_then(|aggregate| aggregate.state_bytes_max),
         late: document.late.as_ref().and_then(|late| errors.topic("/late/topic", &late.topic)),
         sink_key: match document.sink.key {
@@ -39,6 +42,20 @@ pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Opt
         },
         kind: kind?,
     })
+}
+
+/// Whether rows appear only when stream time advances. Without shared time, those of a quiet key would wait for ever.
+fn has_waiting_rows(document: &ProcessorDocument) -> bool {
+    (document.emit == Some(EmitWord::Final) && document.window.is_some())
+        || document.over.is_some()
+        || document.join.as_ref().is_some_and(|join| is_of_streams(join) && join.kind != JoinKindWord::Inner)
+}
+
+/// Whether the operator can have a grace period in stream time, and the document states none.
+fn lacks_grace(document: &ProcessorDocument) -> bool {
+    document.window.as_ref().is_some_and(|window| window.grace_ms().is_none())
+        || document.over.as_ref().is_some_and(|over| over.grace_ms.is_none())
+        || document.join.as_ref().is_some_and(|join| is_of_streams(join) && join.grace_ms.is_none())
 }
 
 /// Checks that a document has at most one kind of state, and no field that needs another one.
@@ -64,7 +81,7 @@ fn check_combination(document: &ProcessorDocument, fields: &[(&str, &dyn KindFie
         ("/window", document.window.is_some()),
         ("/emit", document.emit.is_some()),
         ("/idle_ms", document.idle_ms.is_some() && !has_time),
-        ("/shared_time", document.shared_time && !has_time),
+        ("/shared_time", document.shared_time == Some(true) && !has_time),
         ("/late", document.late.is_some() && !has_time),
         ("/sink/key", document.sink.key.is_some()),
     ];
@@ -92,16 +109,16 @@ fn check_source_names(document: &ProcessorDocument, errors: &mut Errors) {
 }
 
 fn window(read: &ProcessorWindow, errors: &mut Errors) -> Option<WindowSpec> {
-    let window = only([
-        read.tumbling.map(|window| (WindowShape::Tumbling { size_ms: window.size_ms }, window.grace_ms)),
-        read.hopping.map(|window| {
-            (WindowShape::Hopping { size_ms: window.size_ms, advance_ms: window.advance_ms }, window.grace_ms)
-        }),
-        read.sliding.map(|window| (WindowShape::Sliding { difference_ms: window.difference_ms }, window.grace_ms)),
-        read.session.map(|window| (WindowShape::Session { gap_ms: window.gap_ms }, window.grace_ms)),
+    let shape = only([
+        read.tumbling.map(|window| WindowShape::Tumbling { size_ms: window.size_ms }),
+        read.hopping.map(|window| WindowShape::Hopping { size_ms: window.size_ms, advance_ms: window.advance_ms }),
+        read.sliding.map(|window| WindowShape::Sliding { difference_ms: window.difference_ms }),
+        read.session.map(|window| WindowShape::Session { gap_ms: window.gap_ms }),
     ]);
-    let window = window.ok_or("expected exactly one of tumbling, hopping, sliding and session");
-    errors.value_of("/window", window).map(|(shape, grace_ms)| WindowSpec { shape, grace_ms, offset_ms: offset(read) })
+    let shape =
+        errors.value_of("/window", shape.ok_or("expected exactly one of tumbling, hopping, sliding and session"))?;
+    let default_ms = if read.sliding.is_some() { GRACE_MS_DEFAULT } else { 0 };
+    Some(WindowSpec { shape, grace_ms: read.grace_ms().unwrap_or(default_ms), offset_ms: offset(read) })
 }
 
 /// The start of the first window after the start of 1970.

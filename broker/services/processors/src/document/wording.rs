@@ -6,8 +6,9 @@ use levada_model::Warning;
 
 /// Each phrase about a document or a processor, and the same about a query. A single word could be the name of a
 /// column.
-const SQL_PHRASES: [(&str, &str); 9] = [
+const SQL_PHRASES: [(&str, &str); 10] = [
     ("raise grace_ms", "raise GRACE PERIOD"),
+    ("raise history_ms", "raise TABLE_HISTORY"),
     ("set shared_time or idle_ms", "set SHARED_TIME or IDLE"),
     ("skipped by on_error", "skipped by ON_ERROR"),
     ("a smaller difference_ms or hopping windows", "a smaller SIZE or a HOPPING window"),

@@ -19,6 +19,7 @@ use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, Steps, load_aggregator};
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
+use crate::operator::time_bounds::TimeBounds;
 use crate::registry::processors::Processors;
 use crate::state::commit_note::UsedModule;
 use crate::steps::outcome::Output;
@@ -128,7 +129,7 @@ impl Replay {
     }
 
     fn add(&mut self, calls: Calls<'_>, outputs: &[Output]) -> Result<(), ModuleCallError> {
-        for offset in self.recomputation.add(calls, &self.operator_plan.keyed(outputs, i64::MAX))? {
+        for offset in self.recomputation.add(calls, &self.operator_plan.keyed(outputs, TimeBounds::NONE))? {
             let output = &outputs[outputs.partition_point(|output| output.offset < offset)];
             let (topic, partition, offset) = source_location(output, calls);
             self.explanation.records.push(ExplainedRecord {

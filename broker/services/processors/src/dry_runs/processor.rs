@@ -21,7 +21,6 @@ use crate::error::ProcessorError;
 use crate::in_memory::{CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep, SharedOperators};
 use crate::kinds::properties::OperatorInput;
 use crate::kinds::properties_of;
-use crate::page_times::PageTimes;
 use crate::steps::slices::Slices;
 
 const UNTIL_WITHOUT_EFFECT: &str = "stream time has no effect on this processor; remove until, which needs stateful, a window or a join \
@@ -152,14 +151,11 @@ async fn run_document(
             histories.iter().enumerate().filter(|(_, history)| *history.topic.name() == source.topic)
         {
             for role in run.roles(&source.topic) {
-                run.add_input(&source.topic, role, history.topic.state().config.timestamp_after_max_ms);
+                run.add_input(&source.topic, role);
                 inputs.push((index, history.batches.clone()));
             }
         }
     }
-    let mut page_times = PageTimes::default();
-    page_times.follow(&engine.image(), spec.sources.iter().map(|source| &source.topic));
-    run.limit_page_times(&page_times);
     run.begin_round(&|_| true);
     let mut report = Report::new(spec, run.has_stream_time());
     let has_events = properties_of(spec).is_some_and(|properties| properties.input == OperatorInput::Event);
@@ -184,7 +180,9 @@ async fn run_document(
             }
             Ok(RunStep::Ended) => break,
             Err(RunError::Processor(error)) => return Err(error),
-            Err(RunError::TooLarge(_)) => unreachable!("a dry run lists such a record among those that failed"),
+            Err(RunError::TooLarge(_) | RunError::LostHistory(_)) => {
+                unreachable!("a dry run lists such a record among those that failed or are late")
+            }
         }
     }
     let mut waiting_warning = None;

@@ -12,8 +12,8 @@ use levada_streams::TIME_MS_MAX;
 use super::groups::{KeyedRow, RowColumns};
 use super::tally::InputOffset;
 use crate::operator::merge::{Queue, Queued, merge_by_time};
+use crate::operator::time_bounds::TimeBounds;
 use crate::steps::outcome::Output;
-use crate::steps::repartitioned::time_unless_ahead;
 
 /// Each list has an item for each input.
 #[derive(Default)]
@@ -35,14 +35,10 @@ struct Contents {
 }
 
 impl GroupQueues {
-    pub(super) fn add_input(&mut self, ahead_ms: i64) {
-        self.queues.push(Queue::new(Arc::default(), ahead_ms, false));
+    pub(super) fn add_input(&mut self) {
+        self.queues.push(Queue::new(Arc::default(), false));
         self.contents.push(Contents::default());
         self.taken.push(0);
-    }
-
-    pub(super) fn set_ahead_ms(&mut self, input: usize, ahead_ms: i64) {
-        self.queues[input].ahead_ms = ahead_ms;
     }
 
     /// Whether all rows of an input are merged.
@@ -109,19 +105,19 @@ impl Queued for GroupRow {
         self.offset
     }
 
-    fn merge_order(&self, ahead_ms: i64) -> (Timestamp, bool) {
-        (time_unless_ahead(self.timestamp, self.stored_at, ahead_ms), true)
+    fn merge_order(&self, _: TimeBounds) -> (Timestamp, bool) {
+        (self.timestamp, true)
     }
 }
 
 fn copy_outputs(outputs: Vec<Output>) -> (Vec<GroupRow>, Contents) {
     let mut list = Vec::new();
     let mut bytes = Vec::new();
-    for Output { offset, timestamp, stored_at, record, group, .. } in outputs {
+    for Output { offset, timestamp, record, group, .. } in outputs {
         let Some(value) = record.value else { continue };
         let key = append(&group, &mut bytes);
         let columns = append(&value, &mut bytes);
-        list.push(GroupRow { offset, timestamp, stored_at, key, columns });
+        list.push(GroupRow { offset, timestamp, key, columns });
     }
     let memory_bytes = size_of_val(&list[..]) + bytes.len();
     (list, Contents { bytes: bytes.into(), values: None, memory_bytes })

@@ -8,6 +8,7 @@ use levada_model::{Offset, Timestamp};
 use super::group_queues::GroupQueues;
 use super::tally::InputOffset;
 use crate::operator::merge::{Queue, merge_by_time};
+use crate::operator::time_bounds::TimeBounds;
 use crate::steps::outcome::{BatchOutcome, Output};
 
 /// The outputs that wait for the merge.
@@ -40,28 +41,17 @@ impl InputQueues {
         Self { queues: Vec::new(), queued_bytes: Vec::new(), for_groups: has_groups.then(GroupQueues::default) }
     }
 
-    pub(super) fn add_input(&mut self, ahead_ms: i64) {
+    pub(super) fn add_input(&mut self, comes_first: bool) {
         if let Some(for_groups) = &mut self.for_groups {
-            for_groups.add_input(ahead_ms);
+            for_groups.add_input();
         }
-        self.queues.push(Queue::new(Arc::default(), ahead_ms, false));
+        self.queues.push(Queue { comes_first, ..Queue::new(Arc::default(), false) });
         self.queued_bytes.push(0);
     }
 
     pub(super) fn shrink_to_fit(&mut self) {
         self.queues.shrink_to_fit();
         self.queued_bytes.shrink_to_fit();
-    }
-
-    pub(super) fn set_ahead_ms(&mut self, input: usize, ahead_ms: i64) {
-        if let Some(for_groups) = &mut self.for_groups {
-            for_groups.set_ahead_ms(input, ahead_ms);
-        }
-        self.queues[input].ahead_ms = ahead_ms;
-    }
-
-    pub(super) fn ahead_ms(&self, input: usize) -> i64 {
-        self.queues[input].ahead_ms
     }
 
     /// Whether all outputs of an input are merged.
@@ -104,12 +94,12 @@ impl InputQueues {
     }
 
     /// Adds the next outputs to `merged`, until an open input must be read again.
-    pub(super) fn merge(&mut self, merged: &mut Merged) {
+    pub(super) fn merge(&mut self, merged: &mut Merged, times: TimeBounds) {
         if let Some(for_groups) = &mut self.for_groups {
             return for_groups.merge(&|input| self.queues[input].has_more, &mut merged.origins);
         }
-        let aheads: Vec<_> = self.queues.iter().map(|queue| queue.ahead_ms).collect();
-        merge_by_time(&mut self.queues, &mut |input, outputs| merged.add(input, outputs, aheads[input]));
+        self.queues.iter_mut().for_each(|queue| queue.times = times);
+        merge_by_time(&mut self.queues, &mut |input, outputs| merged.add(input, outputs, times));
         for input in 0..self.queues.len() {
             if self.queues[input].next > 0 && self.is_empty(input) {
                 self.fill(input, BatchOutcome::default());
@@ -123,10 +113,10 @@ impl InputQueues {
 }
 
 impl Merged {
-    pub(super) fn add(&mut self, input: usize, outputs: &[Output], ahead_ms: i64) {
+    fn add(&mut self, input: usize, outputs: &[Output], times: TimeBounds) {
         for output in outputs {
             levada_model::cancellation_point();
-            self.origins.push((InputOffset { input, offset: output.offset }, output.advances_to(ahead_ms)));
+            self.origins.push((InputOffset { input, offset: output.offset }, times.advances_to(output)));
             self.outputs.push(Output { offset: Offset(self.before + self.outputs.len() as u64), ..output.clone() });
             self.bytes += memory_bytes(output);
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use levada_extension::CallBatch;
 use levada_model::{PartitionIndex, Timestamp};
-use levada_streams::{Operator, OperatorOptions, StageClock, Windows};
+use levada_streams::{LostVersions, Operator, OperatorOptions, StageClock, Windows};
 use tokio::time::Instant;
 
 use super::groups::Groups;
@@ -18,9 +18,8 @@ use super::tally::Cause;
 use super::types::RunMode;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
-use crate::operator::compacted_history::CompactedHistory;
 use crate::operator::reordering::OrderCheck;
-use crate::steps::outcome::BatchOutcome;
+use crate::operator::time_bounds::TimeBounds;
 use crate::steps::slices::{BRIEF_BYTES_MAX, SliceSize};
 
 /// All that the jobs of an operator work on.
@@ -36,7 +35,8 @@ pub(super) struct State {
     pub(super) groups: Option<Box<Groups>>,
     pub(super) queues: InputQueues,
     merged: Merged,
-    pub(super) history: CompactedHistory,
+    /// What the table of a stream-table join has lost.
+    pub(super) lost_versions: Option<LostVersions>,
     /// The order check, if the aggregate depends on order and reads a mixed stream.
     pub(super) order_check: Option<OrderCheck>,
     size: SliceSize,
@@ -44,8 +44,10 @@ pub(super) struct State {
     /// The state size above which the history of a mixed source advances stream time at once. Late records are better
     /// than no result.
     pub(super) held_bytes_max: usize,
-    /// The present at the start of the round, if event times may be [those of pages](crate::PageTimes).
-    pub(super) page_times_max: Option<Timestamp>,
+    /// The bounds for the records of this round. The first round is a replay.
+    pub(super) times: TimeBounds,
+    /// Up to when real time has counted, once the first round has ended.
+    counted_until: Option<Instant>,
 }
 
 /// The results of a job, and the cause of each.
@@ -60,7 +62,7 @@ impl State {
     ) -> Self {
         let has_groups = has_groups(&operator_plan, mode);
         Self {
-            history: CompactedHistory::new(operator_plan.stream_table()),
+            lost_versions: None,
             order_check: None,
             operator_plan,
             aggregator,
@@ -73,16 +75,8 @@ impl State {
             size: SliceSize::FIRST,
             clock: StageClock::new(Instant::now()),
             held_bytes_max: usize::MAX,
-            page_times_max: None,
-        }
-    }
-
-    /// Fills the empty queue of an input. Copies of a table's rows need no merge.
-    pub(super) fn add_outputs(&mut self, input: usize, judged: BatchOutcome, are_copies: bool) {
-        if are_copies {
-            self.merged.add(input, &judged.outputs, self.queues.ahead_ms(input));
-        } else {
-            self.queues.fill(input, judged);
+            times: TimeBounds::NONE,
+            counted_until: None,
         }
     }
 
@@ -98,7 +92,6 @@ impl State {
             .values()
             .map(|operator| operator.memory_bytes())
             .chain(self.groups.as_deref().map(Groups::memory_bytes))
-            .chain([self.history.memory_bytes()])
             .sum()
     }
 

@@ -25,7 +25,7 @@ pub enum RunMode {
         tasks: u32,
         /// Stream time moves there after the last record.
         until: Option<Timestamp>,
-        /// The present time. With the wall clock, no record advances stream time beyond it.
+        /// The present time. No record advances stream time beyond it.
         present: Timestamp,
     },
 }
@@ -37,10 +37,8 @@ pub enum InputRole {
     All,
     /// The stream of a stream-table join.
     Left,
-    /// The table of a stream-table join.
+    /// The table of a stream-table join. These inputs are read before the others.
     Right,
-    /// The table again, for the first row of each key. These inputs are read before the others.
-    Copy,
 }
 
 /// A record for the sink, after its number and its time.
@@ -68,21 +66,23 @@ pub enum RunError {
     /// A value of a query is beyond its limit.
     #[error("{0}")]
     TooLarge(String),
+    /// A one-time query needs versions of a table's rows that are gone.
+    #[error("{0}")]
+    LostHistory(String),
     /// A processor error. The caller may retry after [`ProcessorError::Busy`].
     #[error(transparent)]
     Processor(#[from] ProcessorError),
 }
 
 impl InputRole {
-    /// Whether an output is for the operator. An output of a copy gets that role.
-    pub(super) fn takes(self, output: &mut Output, mode: RunMode) -> bool {
+    /// Whether an output is for the operator.
+    pub(super) fn takes(self, output: &Output, mode: RunMode) -> bool {
         let is_right = matches!(output.role, RowRole::Right | RowRole::RightWithoutKey);
         match self {
             // A bounded query gets each row of a table once, so a row that fails a condition has nothing to delete.
             Self::All => output.record.value.is_some() || !matches!(mode, RunMode::Bounded { .. }),
             Self::Left => !is_right,
             Self::Right => is_right,
-            Self::Copy => std::mem::replace(&mut output.role, RowRole::Copy) == RowRole::Right,
         }
     }
 }

@@ -2,11 +2,11 @@
 //! aggregates of SQL (`sql_aggregate`).
 
 use levada_api::{ProcessorAggregate, ProcessorDocument, SqlAggregate};
-use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, WindowShape};
+use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, ProcessorSpec, WindowShape};
 use levada_model::limits;
-use levada_streams::{Emit, WindowOptions, Windows};
+use levada_streams::{Emit, Grace, WindowOptions, Windows};
 
-use super::plan::{Companions, FixedPart, KindField, fixed_inputs, fixed_time};
+use super::plan::{Companions, FixedPart, KindField, fixed_inputs, fixed_time, needs_grace};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };
@@ -69,10 +69,20 @@ impl KindField for ProcessorAggregate {
 pub(crate) fn window_options(operator: &OperatorSpec) -> WindowOptions {
     WindowOptions {
         windows: operator.window.map_or(Windows::None, |window| windows(window.shape)),
-        grace_ms: operator.window.map_or(0, |window| window.grace_ms.cast_signed()),
+        grace: grace(operator),
         offset_ms: operator.window.map_or(0, |window| window.offset_ms.cast_signed()),
         emit: if operator.emit == EmitSpec::Final { Emit::Final } else { Emit::Changes },
     }
+}
+
+/// Whether a definition has an SQL aggregate without groups, which has a row also without records.
+pub(crate) fn has_one_row(spec: &ProcessorSpec) -> bool {
+    spec.keeps_null_keys
+        && spec.operator.as_ref().is_some_and(|operator| {
+            matches!(operator.kind, OperatorKind::Sql { .. })
+                && operator.window.is_none()
+                && operator.group_by.as_ref().is_some_and(|key| key.as_slice().is_empty())
+        })
 }
 
 /// The aggregates of SQL, if the operator has them.
@@ -103,6 +113,7 @@ pub(super) fn aggregate_properties(operator: &OperatorSpec, input: OperatorInput
         routing: Routing::ByGroup,
         stream_time: match (operator.window, operator.emit) {
             (None, _) => StreamTime::Unused,
+            (Some(_), EmitSpec::Changes) if grace(operator) == Grace::RealTime => StreamTime::Delayed,
             (Some(_), EmitSpec::Changes) => StreamTime::Closes,
             (Some(_), EmitSpec::Final) => StreamTime::GivesRows,
         },
@@ -118,6 +129,12 @@ pub(super) fn aggregate_properties(operator: &OperatorSpec, input: OperatorInput
 /// Checks the limit, and rejects the fields that an aggregate without a window cannot have.
 pub(super) fn check_aggregate(operator: &OperatorSpec, wrong: &mut WrongFields) {
     check_state_bytes("/aggregate/state_bytes_max", operator.state_bytes_max, wrong);
+    if let Some(window) = operator.window
+        && operator.emit == EmitSpec::Final
+        && operator.has_default_grace
+    {
+        wrong.push((format!("/window/{}/grace_ms", window.shape.name()), needs_grace("a final row")));
+    }
     if operator.window.is_none() {
         let rule = "it needs a window: a running aggregate never closes";
         let rules = [
@@ -138,6 +155,16 @@ fn convert_sql(sql: &SqlAggregate, errors: &mut Errors) -> OperatorKind {
         errors.push("/aggregate/sql/further_calls", "it needs a first call: add the field module");
     }
     OperatorKind::Sql { text: to_text(sql), module }
+}
+
+/// Sliding windows keep a part for each record, so their default has a bound in event time.
+fn grace(operator: &OperatorSpec) -> Grace {
+    match operator.window {
+        Some(window) if operator.has_default_grace && !matches!(window.shape, WindowShape::Sliding { .. }) => {
+            Grace::RealTime
+        }
+        window => Grace::EventTime(window.map_or(0, |window| window.grace_ms.cast_signed())),
+    }
 }
 
 fn windows(shape: WindowShape) -> Windows {

@@ -2,22 +2,20 @@
 
 use levada_api::{JoinKindWord, ProcessorDocument, ProcessorJoin, RowKindWord};
 use levada_metadata::{OperatorKind, OperatorSpec, ProcessorSpec};
-use levada_model::limits::JSON_INTEGER_MAX;
+use levada_model::limits::{EARLIER_JOIN_GRACE_MS, GRACE_MS_DEFAULT, JSON_INTEGER_MAX};
 use levada_sql::RowJoin;
 use levada_sql::limits::SQL_JOIN_DELAY_MS_MAX;
-use levada_streams::{JoinKind, JoinOptions, JoinShape, OperatorOptions};
+use levada_streams::{Grace, JoinKind, JoinOptions, JoinShape, OperatorOptions};
 
 use super::plan::{
     Companions, CompiledOperator, FixedPart, Function, Grouping, Kind, KindField, ResultForm, fixed_inputs, length_ms,
+    needs_grace,
 };
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };
 use crate::fields::{Errors, WrongFields, check_ms, check_rules};
 use crate::parts::{InvalidDocument, from_text, read_part, to_text};
-
-/// The default for the grace of a stream-stream join, and for the history of a stream-table join.
-const JOIN_MS_DEFAULT: u64 = 60_000;
 
 pub(super) struct Join<'a> {
     pub(super) spec: &'a ProcessorSpec,
@@ -39,7 +37,8 @@ impl KindField for ProcessorJoin {
         }
         let steps =
             [errors.steps("/join/left/steps", &self.left.steps), errors.steps("/join/right/steps", &self.right.steps)];
-        Some(OperatorKind::Join { text: to_text(self), steps })
+        let grace_ms = if is_of_streams(self) { self.grace_ms.or(Some(GRACE_MS_DEFAULT)) } else { self.grace_ms };
+        Some(OperatorKind::Join { text: to_text(&Self { grace_ms, ..self.clone() }), steps })
     }
 
     fn fixed_parts(&self, document: &ProcessorDocument) -> Vec<FixedPart> {
@@ -68,9 +67,16 @@ impl Kind for Join<'_> {
     fn properties(&self) -> OperatorProperties {
         let options = from_text(self.text).as_ref().map(join_options);
         let shape = options.map(|options| options.shape);
-        let late = "late for the join, so partners may be missing: raise grace_ms, or sort the input by time";
+        let late = match shape {
+            Some(JoinShape::StreamTable { .. }) => {
+                "late for the join, because the table's row of their time is gone: raise history_ms, or \
+                 min.compaction.lag.ms of the table's topic"
+            }
+            _ => "late for the join, so partners may be missing: raise grace_ms, or sort the input by time",
+        };
         let stream_time = match options {
             Some(JoinOptions { shape: JoinShape::Tables | JoinShape::ForeignKey { .. }, .. }) => StreamTime::Unused,
+            Some(JoinOptions { shape: JoinShape::StreamTable { history: Grace::RealTime }, .. }) => StreamTime::Delayed,
             // A row without a partner appears when no partner can come.
             Some(JoinOptions { shape: JoinShape::Streams { .. }, kind }) if kind != JoinKind::Inner => {
                 StreamTime::GivesRows
@@ -128,16 +134,21 @@ pub(crate) fn stream_table_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
     join_of(spec).filter(|join| (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table))
 }
 
+/// Whether both sides of a join are streams.
+pub(crate) fn is_of_streams(join: &ProcessorJoin) -> bool {
+    (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Stream)
+}
+
 fn join_options(join: &ProcessorJoin) -> JoinOptions {
     let shape = match (join.left.row.kind, join.right.row.kind) {
         (RowKindWord::Stream, RowKindWord::Stream) => JoinShape::Streams {
             before_ms: length_ms(join.before_ms.unwrap_or(u64::MAX)),
             after_ms: length_ms(join.after_ms.unwrap_or(u64::MAX)),
-            grace_ms: length_ms(join.grace_ms.unwrap_or(JOIN_MS_DEFAULT)),
+            grace_ms: length_ms(join.grace_ms.unwrap_or(EARLIER_JOIN_GRACE_MS)),
         },
-        (RowKindWord::Stream, RowKindWord::Table) => {
-            JoinShape::StreamTable { history_ms: length_ms(join.history_ms.unwrap_or(JOIN_MS_DEFAULT)) }
-        }
+        (RowKindWord::Stream, RowKindWord::Table) => JoinShape::StreamTable {
+            history: join.history_ms.map_or(Grace::RealTime, |ms| Grace::EventTime(length_ms(ms))),
+        },
         (RowKindWord::Table, _) if join.is_foreign_key() => {
             JoinShape::ForeignKey { keeps_left_time: join.keeps_left_time }
         }
@@ -173,7 +184,7 @@ fn check_join(join: &ProcessorJoin, operator: &OperatorSpec, wrong: &mut WrongFi
         (is_right_table && join.after_ms.is_some(), "/join/after_ms", only_streams),
         (is_right_table && operator.idle_ms.is_some(), "/idle_ms", only_streams),
         (is_right_table && operator.shared_time, "/shared_time", only_streams),
-        (is_right_table && operator.late.is_some(), "/late", only_streams),
+        (is_left_table && operator.late.is_some(), "/late", "a join of two tables has no late records"),
         (
             join.keeps_left_time && !join.is_foreign_key(),
             "/join/keeps_left_time",
@@ -187,6 +198,9 @@ fn check_join(join: &ProcessorJoin, operator: &OperatorSpec, wrong: &mut WrongFi
         ),
     ];
     check_rules(&rules, wrong);
+    if operator.has_default_grace && join.kind != JoinKindWord::Inner {
+        wrong.push(("/join/grace_ms".to_owned(), needs_grace("a row without a partner")));
+    }
     let grace_ms_max = if is_right_table { SQL_JOIN_DELAY_MS_MAX } else { JSON_INTEGER_MAX };
     for (at, ms, ms_max) in [
         ("/join/before_ms", join.before_ms, JSON_INTEGER_MAX),

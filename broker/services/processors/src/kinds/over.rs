@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use levada_api::{ProcessorDocument, ProcessorOver};
-use levada_metadata::OperatorKind;
+use levada_metadata::{OperatorKind, OperatorSpec};
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_sql::{Columns, OverPlan};
 use levada_streams::OperatorOptions;
 
 use super::plan::{
     Companions, CompiledOperator, FixedPart, Function, Grouping, Kind, KindField, ResultForm, fixed_inputs, fixed_time,
-    length_ms,
+    length_ms, needs_grace,
 };
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
@@ -19,6 +19,7 @@ use crate::fields::{Errors, WrongFields, check_ms};
 use crate::parts::{InvalidDocument, from_text, read_part, to_text};
 
 pub(super) struct Over<'a> {
+    pub(super) operator: &'a OperatorSpec,
     pub(super) text: &'a str,
 }
 
@@ -55,7 +56,10 @@ impl Kind for Over<'_> {
     }
 
     fn check(&self, wrong: &mut WrongFields) {
-        let grace_ms = from_text::<ProcessorOver>(self.text).map_or(0, |over| over.grace_ms);
+        let grace_ms = from_text::<ProcessorOver>(self.text).and_then(|over| over.grace_ms).unwrap_or(0);
+        if self.operator.has_default_grace {
+            wrong.push(("/over/grace_ms".to_owned(), needs_grace("a row of OVER")));
+        }
         check_ms("/over/grace_ms", grace_ms, 0..=JSON_INTEGER_MAX, wrong);
     }
 
@@ -67,7 +71,10 @@ impl Kind for Over<'_> {
         let over: ProcessorOver = read_part(self.text)?;
         let plan = plan(&over)?;
         Ok(CompiledOperator {
-            options: OperatorOptions::Over { grace_ms: length_ms(over.grace_ms), waits_for_peers: plan.needs_peers() },
+            options: OperatorOptions::Over {
+                grace_ms: length_ms(over.grace_ms.unwrap_or(0)),
+                waits_for_peers: plan.needs_peers(),
+            },
             form: ResultForm::Row { has_plain_key: true },
             columns: Some(Columns::of_aggregate(plan.columns()).of_kind(false)),
             function: Function::Over(plan),

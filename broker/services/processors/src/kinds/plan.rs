@@ -86,11 +86,7 @@ pub(crate) struct CompiledOperator<'a> {
 /// What an operator calls for its records.
 pub(crate) enum Function {
     None,
-    BuiltIn {
-        aggregator: NativeAggregator,
-        /// Whether its exact form replaces it.
-        prefers_exact: bool,
-    },
+    BuiltIn(NativeAggregator),
     /// The document's module of the world `aggregator`.
     Module,
     /// The document's module of the world `stateful`.
@@ -130,6 +126,11 @@ pub(crate) enum ResultForm {
 /// A length of time for the options of an operator.
 pub(super) fn length_ms(ms: u64) -> i64 {
     ms.min(TIME_MS_MAX.cast_unsigned()).cast_signed()
+}
+
+/// The error for a result that waits, and has no grace period. No default would suit all streams.
+pub(super) fn needs_grace(row: &str) -> String {
+    format!(r#"{row} waits for late records, so state how long: add "grace_ms":60000 for one minute"#)
 }
 
 /// A JSON pointer to a part of the definition on which a state depends, and a string that changes with that part. A new

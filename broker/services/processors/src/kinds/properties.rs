@@ -64,6 +64,8 @@ pub(crate) enum Routing {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StreamTime {
     Unused,
+    /// Stream time closes parts of the state a day later, so the order in which records advance it does not matter.
+    Delayed,
     /// Stream time closes parts of the state, and makes records late. No row waits for it.
     Closes,
     /// Some rows appear only when stream time advances.
@@ -112,6 +114,18 @@ impl OperatorProperties {
     /// Applies the options of a definition that mean the same for all kinds.
     pub(crate) fn with_options(self, operator: &OperatorSpec) -> Self {
         if operator.shared_time { Self { stream_time: StreamTime::Shared, ..self } } else { self }
+    }
+}
+
+impl StreamTime {
+    /// Whether a record can make the next one late.
+    pub(crate) fn acts_at_once(self) -> bool {
+        !matches!(self, Self::Unused | Self::Delayed)
+    }
+
+    /// Whether some rows appear only when stream time advances.
+    pub(crate) fn gives_rows(self) -> bool {
+        matches!(self, Self::GivesRows | Self::Shared | Self::WallClock)
     }
 }
 

@@ -129,7 +129,7 @@ fn check_combination(document: &ProcessorDocument, read: &ProcessorStateful, err
         ("/emit", document.emit.is_some(), "a stateful module decides when it writes records"),
         ("/late", document.late.is_some(), "a stateful module also gets the late records"),
         ("/idle_ms", document.idle_ms.is_some() && is_wall, "the wall clock also moves without records"),
-        ("/shared_time", document.shared_time && is_wall, "the wall clock moves the time of all tasks"),
+        ("/shared_time", document.shared_time == Some(true) && is_wall, "the wall clock moves the time of all tasks"),
         ("/stateful/shared_time", read.shared_time && is_wall, "the wall clock moves the time of all tasks"),
         ("/sink/key", document.sink.key.is_some(), "a stateful module sets the keys of its records"),
         ("/sink/row", document.sink.row.is_some(), "a stateful module sets the values of its records"),

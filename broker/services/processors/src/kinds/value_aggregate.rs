@@ -2,7 +2,7 @@
 //! a JSON pointer), or a module of the world `aggregator` computes it.
 
 use levada_extension::NativeAggregator;
-use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape};
+use levada_metadata::{OperatorKind, OperatorSpec, SinkKey};
 use levada_sql::Columns;
 use levada_streams::OperatorOptions;
 
@@ -32,8 +32,7 @@ impl ValueAggregate<'_> {
             OperatorKind::Avg(_) => NativeAggregator::Avg(number),
             _ => NativeAggregator::Count,
         };
-        let is_sliding = self.operator.window.is_some_and(|window| matches!(window.shape, WindowShape::Sliding { .. }));
-        Function::BuiltIn { aggregator, prefers_exact: is_sliding && self.operator.emit == EmitSpec::Final }
+        Function::BuiltIn(aggregator)
     }
 }
 

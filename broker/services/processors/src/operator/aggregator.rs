@@ -3,13 +3,16 @@
 
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation, Trial};
 use levada_extension::{
-    Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator, Stateful,
+    Aggregator, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork,
+    NativeAggregator, Stateful,
 };
 use levada_metadata::{OperatorKind, OperatorSpec, StatefulSpec};
-use levada_model::{ModuleRef, Principal};
-use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
+use levada_model::{ModuleRef, Principal, Timestamp};
+use levada_sql::{AggregatePlan, Fault, Faults, OverPlan, OverRows, SqlAggregator};
+use levada_streams::ONE_GROUP;
 
 use super::limited::LimitedAggregator;
 use crate::kinds::aggregate::{accumulator_bytes_max, further_configs};
@@ -70,9 +73,7 @@ impl AggregatorSource {
         let mut stateful = None;
         match function {
             Function::None | Function::Module => (),
-            Function::BuiltIn { aggregator, prefers_exact } => {
-                source.native = if prefers_exact { aggregator.build_exact() } else { aggregator.build() };
-            }
+            Function::BuiltIn(aggregator) => source.native = aggregator.build(),
             Function::Stateful(plan) => stateful = Some(plan),
             Function::Aggregates(plan) => source.plan = Some(SqlPlan::Aggregates(plan)),
             Function::Over(plan) => source.plan = Some(SqlPlan::Over(plan)),
@@ -248,6 +249,13 @@ impl LoadedAggregator {
                 .await
                 .map_err(|busy| busy.reason)?,
         }
+    }
+
+    /// The value of an SQL aggregate without `GROUP BY` that has no records, after [`create`](Self::create). The result
+    /// of a module is NULL there.
+    pub(crate) fn value_without_records(&self, now: Timestamp) -> Result<Option<Bytes>, ModuleCallError> {
+        let sql = self.sql().expect("only an SQL aggregate has one row");
+        sql.finish(&sql.new_state(), ONE_GROUP, None, &mut Faults::new(now))
     }
 
     /// Counts the expressions that have failed since the last call. `used` has the outputs that the operator has taken.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use levada_model::{Offset, Timestamp};
 use levada_streams::RoundBounds;
 
+use super::time_bounds::TimeBounds;
 use crate::steps::outcome::{Output, RowRole};
 
 /// The next outputs of a partition.
@@ -14,8 +15,10 @@ pub(crate) struct Queue<T = Output> {
     pub(crate) outputs: Arc<Vec<T>>,
     /// The index of the first one that is not taken.
     pub(crate) next: usize,
-    /// How far a record's event time may be after its stored timestamp, and still advance stream time.
-    pub(crate) ahead_ms: i64,
+    pub(crate) times: TimeBounds,
+    /// Whether its records precede those of all other queues, whatever their times are. A stream that looks up a table
+    /// thus finds each version that is stored.
+    pub(crate) comes_first: bool,
     /// Whether more records follow, which may be earlier than those of other partitions.
     pub(crate) has_more: bool,
     pub(crate) bounds: RoundBounds,
@@ -27,32 +30,33 @@ pub(crate) trait Queued {
     fn offset(&self) -> Offset;
 
     /// The time to which it advances stream time, and whether it follows the right side of a join with that time.
-    fn merge_order(&self, ahead_ms: i64) -> (Timestamp, bool);
+    fn merge_order(&self, times: TimeBounds) -> (Timestamp, bool);
 }
 
-/// The place of a queue in the merge: the time of its next record, whether that is of a left side, and its index.
-type Head = Reverse<(Timestamp, bool, usize)>;
+/// The place of a queue in the merge: whether it follows those that come first, the time of its next record, whether
+/// that is of a left side, and its index.
+type Head = Reverse<(bool, Timestamp, bool, usize)>;
 
 impl Queued for Output {
     fn offset(&self) -> Offset {
         self.offset
     }
 
-    fn merge_order(&self, ahead_ms: i64) -> (Timestamp, bool) {
-        (self.advances_to(ahead_ms), self.role != RowRole::Right)
+    fn merge_order(&self, times: TimeBounds) -> (Timestamp, bool) {
+        (times.advances_to(self), self.role != RowRole::Right)
     }
 }
 
 impl<T: Queued> Queue<T> {
-    pub(crate) fn new(outputs: Arc<Vec<T>>, ahead_ms: i64, has_more: bool) -> Self {
-        Self { outputs, next: 0, ahead_ms, has_more, bounds: RoundBounds::ALL }
+    pub(crate) fn new(outputs: Arc<Vec<T>>, has_more: bool) -> Self {
+        Self { outputs, next: 0, times: TimeBounds::NONE, comes_first: false, has_more, bounds: RoundBounds::ALL }
     }
 
     /// The first of all if the next record is not read yet, none if there is none.
     fn head(&self, index: usize) -> Option<Head> {
-        let next = self.outputs.get(self.next).map(|output| output.merge_order(self.ahead_ms));
+        let next = self.outputs.get(self.next).map(|output| output.merge_order(self.times));
         let (time, is_left) = next.or(self.has_more.then_some((Timestamp(i64::MIN), false)))?;
-        Some(Reverse((time, is_left, index)))
+        Some(Reverse((!self.comes_first, time, is_left, index)))
     }
 
     fn is_overdue(&self) -> bool {
@@ -67,7 +71,7 @@ pub(crate) fn merge_by_time<T: Queued>(queues: &mut [Queue<T>], take: &mut dyn F
     let mut heads: BinaryHeap<_> = queues.iter().enumerate().filter_map(|(index, queue)| queue.head(index)).collect();
     let mut is_blocked = false;
     while let Some(mut first) = heads.peek_mut() {
-        let Reverse((_, _, index)) = *first;
+        let Reverse((.., index)) = *first;
         if is_blocked && !queues.iter().any(Queue::is_overdue) {
             break;
         }
@@ -101,7 +105,7 @@ mod tests {
             ..Output::new(Offset(offset), Timestamp(*time), Record::default())
         });
         let bounds = RoundBounds { end: Offset(end), overdue: Offset(overdue) };
-        Queue { bounds, ..Queue::new(Arc::new(outputs.collect()), 0, false) }
+        Queue { bounds, ..Queue::new(Arc::new(outputs.collect()), false) }
     }
 
     fn merged(mut queues: [Queue; 2]) -> (Vec<(usize, i64)>, bool) {
@@ -114,6 +118,12 @@ mod tests {
     fn with_equal_times_the_right_side_is_first() {
         let taken = merged([queue(&[1, 2], false, 9, 0), queue(&[2, 3], true, 9, 0)]);
         assert_eq!(taken, (vec![(0, 1), (1, 2), (0, 2), (1, 3)], false));
+    }
+
+    #[test]
+    fn a_table_that_is_looked_up_precedes_its_stream() {
+        let table = Queue { comes_first: true, ..queue(&[9, 1], true, 9, 0) };
+        assert_eq!(merged([queue(&[2, 3], false, 9, 0), table]).0, [(1, 9), (1, 1), (0, 2), (0, 3)]);
     }
 
     #[test]

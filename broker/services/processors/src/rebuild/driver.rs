@@ -8,11 +8,12 @@ use std::time::Duration;
 use levada_metadata::{Command, Image, Rebuild, RebuildChange, RebuildPhase};
 use levada_model::{Backoff, GroupName, NodeId, Operation, ProcessorName, Resource, TopicName};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::effects::{ID_PREFIX, ResultCheck, describe_losses};
 use super::failures::Failures;
 use super::publisher::Publisher;
+use super::stream_times::OldTimes;
 use crate::changes::commands::finish_deletion;
 use crate::definition::Definition;
 use crate::error::ProcessorError;
@@ -134,6 +135,7 @@ impl Driver {
                 self.stop_tasks(rebuild.processors().cloned().collect()).await?;
                 // The shadows process all that the old queries have processed, so that no total goes back.
                 _ = wait_for_shadows(rebuild).finish(&self.processors, OVERTAKING_MAX).await;
+                _ = timeout(OVERTAKING_MAX, self.reach_old_times(rebuild)).await;
                 RebuildChange::Freeze
             }
             RebuildPhase::Copying => {
@@ -147,24 +149,58 @@ impl Driver {
 
     /// Waits for the shadows, judges their rows, and returns the topics that lack records.
     async fn build(&self, rebuild: &Rebuild) -> Result<Vec<TopicName>, Halt> {
-        let mut report_at = Instant::now() + REPORT_INTERVAL;
+        self.follow_shadows(rebuild).await?;
         // The second round has the records that arrived during the first. So little is left for the time in which
         // readers wait.
-        for _ in 0..2 {
-            let mut wait = wait_for_shadows(rebuild);
-            let mut backoff = CHECK_BACKOFF;
-            while let Some(lag) = wait.check(&self.processors).await {
-                if lag.is_stopped || Instant::now() >= report_at {
-                    self.check_shadows(rebuild).await?;
-                    report_at = Instant::now() + REPORT_INTERVAL;
-                }
-                sleep_until(Instant::now() + backoff.next_wait()).await;
-            }
-        }
+        self.follow_shadows(rebuild).await?;
+        self.reach_old_times(rebuild).await?;
         self.check_shadows(rebuild).await?;
         let lacking = self.check_results(rebuild).await?;
         self.check_disks(rebuild).await?;
         Ok(lacking)
+    }
+
+    /// Waits until the shadows have processed all that is stored now.
+    async fn follow_shadows(&self, rebuild: &Rebuild) -> Result<(), Halt> {
+        let mut report_at = Instant::now() + REPORT_INTERVAL;
+        let mut wait = wait_for_shadows(rebuild);
+        let mut backoff = CHECK_BACKOFF;
+        while let Some(lag) = wait.check(&self.processors).await {
+            if rebuild.phase == RebuildPhase::Building && (lag.is_stopped || Instant::now() >= report_at) {
+                self.check_shadows(rebuild).await?;
+                report_at = Instant::now() + REPORT_INTERVAL;
+            }
+            sleep_until(Instant::now() + backoff.next_wait()).await;
+        }
+        Ok(())
+    }
+
+    /// Advances each shadow to the stream time of its old processor, and waits for the rows that this gives.
+    async fn reach_old_times(&self, rebuild: &Rebuild) -> Result<(), Halt> {
+        let processors = &self.processors;
+        let image = processors.engine.image();
+        if !image.nodes.is_upgraded() {
+            return Ok(());
+        }
+        for stage in &rebuild.stages {
+            let old = OldTimes::read(processors, &image, [&stage.name, &stage.shadow]).await.map_err(retry)?;
+            let Some(old) = old else { continue };
+            let mut backoff = CHECK_BACKOFF;
+            loop {
+                self.follow_shadows(rebuild).await?;
+                let missing = old.missing(processors).await.map_err(retry)?;
+                if missing.is_empty() {
+                    break;
+                }
+                old.send(processors, missing).await.map_err(retry)?;
+                sleep_until(Instant::now() + backoff.next_wait()).await;
+                if rebuild.phase == RebuildPhase::Building {
+                    self.check_shadows(rebuild).await?;
+                }
+            }
+            self.follow_shadows(rebuild).await?;
+        }
+        Ok(())
     }
 
     /// Fails if a shadow has failed, and reports the progress otherwise.

@@ -218,7 +218,7 @@ impl<'a> Publisher<'a> {
         let end = target.source().map_or(Offset(0), |source| source.high_watermark());
         let mut cuts: BTreeSet<_> = [end].into_iter().collect_tree();
         for position in self.shadows.iter().filter_map(|shadow| shadow.position_in(target)) {
-            cuts.extend([position.next].into_iter().chain(position.next_copy).map(|cut| cut.min(end)));
+            cuts.insert(position.next.min(end));
         }
         for cut in cuts {
             match target.progress.cuts.last() {
@@ -356,11 +356,10 @@ impl<'a> Publisher<'a> {
             let Some(old) = shadow.position_in(target) else { continue };
             let StoppedShadow { definition, committed, moved } = shadow;
             let next = target.progress.real_offset(old.next);
-            let next_copy = old.next_copy.map(|cut| target.progress.real_offset(cut));
             let leader_epoch = Some(target.partition.leader_epoch());
             let counts = committed_counts(committed, definition, target.hidden_partition());
             let tag = definition.repartition_topic();
-            let position = Position { next, next_copy, leader_epoch, ..old };
+            let position = Position { next, leader_epoch, ..old };
             let (at, new) =
                 position.to_commit(&self.processors.engine, definition, target.partition, tag, counts.as_ref());
             committed.remove(&target.hidden_partition());

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::effects::{Confirmations, ID_PREFIX, RebuildEffect, ResultCheck};
 use crate::catalog::{CatalogEntry, declared_by, stored_declaration};
-use crate::changes::check::check;
+use crate::changes::check::{check, check_upgrade};
 use crate::changes::commands::{check_processor_share, delete_command};
 use crate::changes::flaws::{end_update, reads_both_copies, update_commands};
 use crate::changes::generations::new_layout;
@@ -110,7 +110,7 @@ impl Processors {
             let check = ResultCheck { engine: &self.engine, image: &after, rebuild: &rebuild, specs: &specs, result };
             updates.extend(check.start_updates().await.into_iter().map(|update| (result.topic.clone(), update)));
         }
-        updates.extend(look_up_updates(known, &rebuild, &specs));
+        updates.extend(look_up_updates(known, &rebuild));
         rebuild.declarations.extend(update_commands(&updates));
         let rebuild = Arc::new(rebuild);
         let shadows = self.new_shadows(who, known, after, &rebuild, specs).await?;
@@ -163,6 +163,7 @@ impl Processors {
         rebuild.declarations.iter().try_for_each(|command| self.imagine(who, &mut after, command))?;
         let mut shadows = Vec::new();
         for (RebuiltStage { name, .. }, spec) in rebuild.stages.iter().zip(specs) {
+            check_upgrade(known, &spec)?;
             let last = known.processors.get(spec.sql.query.as_ref().map_or(name, |query| query.name()));
             let owner = last.map_or_else(|| who.without_login(), |old| old.owner.clone());
             let mut positions = self.first_positions(&owner, &spec).await?;
@@ -286,43 +287,12 @@ fn ended_queries(known: &Image, rebuild: &Rebuild) -> Vec<(TopicName, ResultUpda
     ended.filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
 }
 
-/// A rebuilt result keeps [`Flaw::MirrorLookUps`] only if its new queries look up such rows again. Another result gets
-/// the flaw if the rebuild ends a query between it and the mirror, because its earlier rows stay.
-fn look_up_updates(known: &Image, rebuild: &Rebuild, specs: &[Arc<ProcessorSpec>]) -> Vec<(TopicName, ResultUpdate)> {
-    let mut after = known.clone();
-    for name in rebuild.processors() {
-        after.processors.remove(name);
-    }
-    for (stage, spec) in rebuild.stages.iter().zip(specs) {
-        let processor = ProcessorImage {
-            owner: rebuild.owner.clone(),
-            version: 1,
-            paused: false,
-            paused_by_restore: false,
-            spec: spec.clone(),
-        };
-        after.processors.insert(stage.name.clone(), Arc::new(processor));
-    }
-    let still_doubtful =
-        after.results_looking_up(&|table| rebuild.result(table).is_none() && may_have_mirrored_rows(known, table));
-    let mut updates = Vec::new();
-    for RebuiltResult { topic, .. } in &rebuild.results {
-        if known.flaws_of(topic).any(|flaw| *flaw == Flaw::MirrorLookUps) && !still_doubtful.contains(topic) {
-            updates.push((topic.clone(), ResultUpdate::Remove(Flaw::MirrorLookUps)));
-        }
-    }
-    for topic in known.results_of_look_ups().difference(&after.results_of_look_ups()) {
-        if !topic.is_internal() && rebuild.result(topic).is_none() {
-            updates.push((topic.clone(), ResultUpdate::Add(Flaw::MirrorLookUps)));
-        }
-    }
-    updates
-}
-
-/// Whether a mirror has written a table, or a query that has ended. Such a query may have read a mirror.
-fn may_have_mirrored_rows(image: &Image, table: &TopicName) -> bool {
-    stored_declaration(image, table).is_some_and(|declaration| declaration.is_mirrored())
-        || image.results.get(table).is_some_and(|result| !result.ended_sources.is_empty())
+/// A rebuilt result loses [`Flaw::MirrorLookUps`], if all tasks wait for mirrors.
+fn look_up_updates(known: &Image, rebuild: &Rebuild) -> Vec<(TopicName, ResultUpdate)> {
+    let topics = rebuild.results.iter().map(|result| &result.topic);
+    let fixed = topics
+        .filter(|topic| known.nodes.is_upgraded() && known.flaws_of(topic).any(|flaw| *flaw == Flaw::MirrorLookUps));
+    fixed.map(|topic| (topic.clone(), ResultUpdate::Remove(Flaw::MirrorLookUps))).collect()
 }
 
 /// Whether the records of a topic replace each other: SQL declares a table on it, or it has no declaration and is

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use levada_model::PartitionIndex;
+use levada_model::{PartitionIndex, Timestamp};
 use levada_partition::PartitionKey;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ pub(crate) struct Control {
     /// Why the rules of a task on this node cannot be used, by the task's first partition. The map also has the reason
     /// why the version of a materialized view has failed.
     pub(crate) rules_faults: Mutex<BTreeMap<PartitionKey, String>>,
+    /// The stream time that each operator task of a shadow must reach, until the task takes it.
+    pub(crate) times_to_reach: Mutex<BTreeMap<PartitionIndex, Timestamp>>,
     pub(crate) log: LineLog,
 }
 
@@ -66,6 +68,7 @@ impl Control {
             failed_elsewhere: Mutex::default(),
             unchecked: WatchedValue::default(),
             rules_faults: Mutex::default(),
+            times_to_reach: Mutex::default(),
             log: LineLog::default(),
         }
     }

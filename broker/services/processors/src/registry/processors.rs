@@ -24,7 +24,7 @@ use crate::state::memory::StateMemory;
 use crate::stats::Counters;
 use crate::steps::slices::query_scheduler;
 use crate::types::ProcessorState;
-use crate::views::ViewQueries;
+use crate::views::NodeQueries;
 
 /// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
 ///
@@ -54,13 +54,14 @@ pub(crate) struct Processors {
     pub(crate) recent_findings: RecentFindings,
     pub(crate) holds: Arc<Holds>,
     /// The queries of materialized views, or `None` until the node has its queries.
-    pub(crate) view_queries: WatchedValue<Option<Weak<dyn ViewQueries>>>,
+    pub(crate) queries: WatchedValue<Option<Weak<dyn NodeQueries>>>,
 }
 
 #[derive(Default)]
 pub(crate) struct Registry {
     pub(crate) has_started: bool,
     pub(crate) closing: bool,
+    pub(crate) reports_read_positions: bool,
     /// The permissions of which the runners were last notified.
     pub(crate) access: Arc<AccessImage>,
     pub(crate) running: BTreeMap<ProcessorName, Running>,
@@ -107,7 +108,7 @@ impl Processors {
             memory: Arc::new(StateMemory::new(memory_bytes)),
             recent_findings: RecentFindings::default(),
             holds: Arc::default(),
-            view_queries: WatchedValue::new(None),
+            queries: WatchedValue::new(None),
         }
     }
 

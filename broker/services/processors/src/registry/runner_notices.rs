@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use levada_engine::EngineHandle;
-use levada_model::{ClusterError, NodeId, ProcessorName};
+use levada_model::{ClusterError, NodeId, PartitionIndex, ProcessorName, Timestamp};
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
@@ -38,6 +38,8 @@ pub(crate) enum Notice {
     Failed { version: u64, failure: Failure },
     /// The call returns when the node's operator tasks have checked the groups of their first batches.
     FirstBatches,
+    /// The operator tasks of a shadow must reach these stream times. The call does not wait for that.
+    ReachTimes(Vec<(PartitionIndex, Timestamp)>),
 }
 
 impl PeerCall for NotifyRunner {
@@ -92,6 +94,7 @@ impl Processors {
                     control.notify(false);
                 }
             }
+            Notice::ReachTimes(times) => control.times_to_reach.lock().extend(times),
             Notice::FirstBatches => {
                 control.followed(change).await;
                 control.first_batches_checked().await;

@@ -150,7 +150,7 @@ impl Runner {
         definition: &Definition,
         stores: &Stores,
         operator_plan: &Arc<OperatorPlan>,
-        mut sources: Vec<Source>,
+        sources: Vec<Source>,
     ) -> Result<(), Halt> {
         let plan = self.plan(processors, definition)?;
         let layout = &stores.shared.layout;
@@ -161,7 +161,7 @@ impl Runner {
                 let pipeline = Pipeline::repartitioned(&operator_plan.spec, &operator_plan.properties)?;
                 let repartitioned = self.sources_of(&groups, pipeline, SourceUse::Records);
                 if runs_here(processors, definition, TaskId::Repartition) {
-                    let work = RepartitionTask::new(layout.clone(), groups, operator_plan.clone(), &mut sources);
+                    let work = RepartitionTask::new(layout.clone(), groups, operator_plan.clone(), &sources);
                     self.spawn(Task::new(plan.clone(), sources), |task| task.run(work));
                 }
                 repartitioned

@@ -8,13 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::EngineHandle;
-use levada_streams::{FileError, JoinOptions, JoinShape, OperatorOptions};
+use levada_streams::FileError;
 use levada_threads::run_blocking;
 use tokio::time::Instant;
 
 use super::stores::{OperatorState, SavedState, Store};
-use crate::steps::findings::excerpt;
-use crate::steps::keys::ONE_GROUP;
 use crate::task_error::Halt;
 
 /// The time between two checkpoints that only remove garbage.
@@ -67,8 +65,7 @@ impl Store {
     ) -> Result<Rest, Halt> {
         self.evict(state);
         let unsaved_bytes = state.operator.unsaved_bytes() as u64;
-        let is_due = self.memory.needs_checkpoint(unsaved_bytes, state.unsaved_log_bytes, state.largest_group_bytes())
-            || self.is_file_behind(state);
+        let is_due = self.memory.needs_checkpoint(unsaved_bytes, state.unsaved_log_bytes) || self.is_file_behind(state);
         if !is_due && !state.has_old_garbage(load) {
             return Ok(Rest::Nothing);
         }
@@ -101,8 +98,7 @@ impl Store {
             return false;
         }
         let first_kept = state.swept.unwrap_or_else(|| self.log().log_start());
-        saved.offset < Some(first_kept)
-            || state.unsaved_log_bytes > self.memory.unsaved_log_bytes_max(state.largest_group_bytes())
+        saved.offset < Some(first_kept) || state.unsaved_log_bytes > self.memory.unsaved_log_bytes_max()
     }
 
     fn write_checkpoint(&self, state: &mut OperatorState) -> Result<(), FileError> {
@@ -121,15 +117,6 @@ impl Store {
         saved.written_at = Instant::now();
         state.unsaved_log_bytes = 0;
         self.progress.lock().state_entries = state.operator.part_count() as u64;
-        let bytes_max = self.memory.group_bytes_max();
-        let oversized = state.operator.largest_saved_group().filter(|(_, bytes)| *bytes as u64 > bytes_max);
-        state.oversized_key = oversized.map(|(key, bytes)| {
-            let key = describe_key(self.shared.options, key);
-            format!(
-                "the state of {key} needs {bytes} bytes of memory, and cannot move to disk in parts: raise --streams-memory-bytes \
-                 above that, or keep less for each key, for example with a shorter window or grace period"
-            )
-        });
         let topic = self.shared.change_log.name();
         let partition = self.index;
         let file_bytes = saved.file.disk_bytes();
@@ -139,32 +126,11 @@ impl Store {
 }
 
 impl OperatorState {
-    /// The memory of the largest group in the last checkpoint.
-    fn largest_group_bytes(&self) -> u64 {
-        self.operator.largest_saved_group().map_or(0, |(_, bytes)| bytes as u64)
-    }
-
     /// Whether a checkpoint should free the disk of expired parts, although nothing else needs one.
     fn has_old_garbage(&self, load: Load) -> bool {
         let interval = if self.unsaved_log_bytes == 0 { GARBAGE_INTERVAL } else { GARBAGE_INTERVAL_WITH_CHANGES };
         load == Load::Idle
             && self.saved.as_ref().is_some_and(|saved| saved.written_at.elapsed() >= interval)
             && self.operator.file_has_garbage()
-    }
-}
-
-/// The key of a group, as the user knows it.
-fn describe_key(options: OperatorOptions, key: &str) -> String {
-    match options {
-        OperatorOptions::Query(_) | OperatorOptions::Subtracting if key == ONE_GROUP => {
-            "an aggregate without GROUP BY".to_owned()
-        }
-        // The first letter is the side.
-        OperatorOptions::Join(JoinOptions {
-            shape: JoinShape::Streams { .. } | JoinShape::ForeignKey { .. }, ..
-        }) => {
-            format!("the join key {:?}", excerpt(key.get(1..).unwrap_or(key)))
-        }
-        _ => format!("the key {:?}", excerpt(key)),
     }
 }

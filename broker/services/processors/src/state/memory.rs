@@ -27,7 +27,7 @@ const TARGET_PERCENT: u64 = 60;
 /// The part of the limit by which the standbys together size their checkpoints and caches.
 const STANDBYS_PERCENT: u64 = 30;
 /// Below the limit, the change log must have grown by this part of the memory that a checkpoint frees. Above the limit,
-/// even a checkpoint is due that mostly writes unchanged parts again.
+/// even a checkpoint is due that mostly compares unchanged parts.
 const CHANGED_DIVISOR: u64 = 16;
 /// The change log after a checkpoint stays below this part of the limit.
 const UNSAVED_LOG_DIVISOR: u64 = 4;
@@ -40,8 +40,6 @@ const ITERATION_WINDOW_BYTES: u64 = 700;
 const ITERATION_WINDOWS_MIN: usize = 1_000;
 /// The cache of a state file needs only the upper pages of its tree. The operating system caches the others.
 const FILE_CACHE_BYTES_MAX: u64 = 16 << 20;
-/// A group of this size endangers no node, however low the limit is.
-const HARMLESS_GROUP_BYTES: u64 = 64 << 20;
 
 /// The memory of the windows of all processors.
 pub(crate) struct StateMemory {
@@ -188,18 +186,17 @@ impl MemoryUse {
     }
 
     /// Whether memory is worth a checkpoint that frees `unsaved_bytes`, after `log_bytes` of changes. A checkpoint
-    /// writes about a page for each key, so it must be large. It also writes whole groups: one huge group must not
-    /// cause one after each commit.
-    pub(super) fn needs_checkpoint(&self, unsaved_bytes: u64, log_bytes: u64, group_bytes: u64) -> bool {
-        let is_above_limit = self.share.all.used_bytes() >= self.limit_with(group_bytes);
+    /// writes about a page for each key, so it must be large.
+    pub(super) fn needs_checkpoint(&self, unsaved_bytes: u64, log_bytes: u64) -> bool {
+        let is_above_limit = self.share.all.used_bytes() >= self.share.all.limit_bytes;
         self.excess_bytes() > 0
             && unsaved_bytes > self.share_bytes() / 2
             && (log_bytes >= unsaved_bytes / CHANGED_DIVISOR || is_above_limit)
     }
 
     /// The size of the change log after a checkpoint at which the next one is due.
-    pub(super) fn unsaved_log_bytes_max(&self, group_bytes: u64) -> u64 {
-        self.limit_with(group_bytes) / UNSAVED_LOG_DIVISOR
+    pub(super) fn unsaved_log_bytes_max(&self) -> u64 {
+        self.share.all.limit_bytes / UNSAVED_LOG_DIVISOR
     }
 
     /// The size of its changes at which a task commits at once. Only committed values can leave memory.
@@ -209,20 +206,9 @@ impl MemoryUse {
         if all.tasks.bytes() > all.percent(TARGET_PERCENT) { usual.min(self.share_bytes() / 4) } else { usual }
     }
 
-    /// Returns the memory limit for the parts of one key, which are always in memory together.
-    pub(super) fn group_bytes_max(&self) -> u64 {
-        self.share.all.limit_bytes.max(HARMLESS_GROUP_BYTES)
-    }
-
     /// The size of the cache for its state file.
     pub(super) fn file_cache_bytes(&self) -> usize {
         usize::try_from((self.share_bytes() / 16).min(FILE_CACHE_BYTES_MAX)).expect("it is small")
-    }
-
-    /// The limit by which checkpoints are due, if the largest group has this size. A group that is worth a checkpoint
-    /// by itself returns with its next record, and may be larger than the memory.
-    fn limit_with(&self, group_bytes: u64) -> u64 {
-        if group_bytes > self.share_bytes() / 2 { self.group_bytes_max() } else { self.share.all.limit_bytes }
     }
 
     fn share_bytes(&self) -> u64 {
@@ -290,20 +276,17 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_for_memory_frees_much_and_is_not_repeated_for_small_changes_of_a_huge_group() {
+    fn a_checkpoint_for_memory_frees_much_and_follows_small_changes_only_above_the_limit() {
         let tasks = tasks_of(&[1]);
-        for (used, unsaved, log, group, is_due) in [
-            (700, 700, 200, 0, false),
-            (800, 800, 200, 0, true),
-            (800, 200, 200, 0, false),
-            (900, 900, 10, 0, false),
-            (1_000, 1_000, 10, 100, true),
-            (1_300, 1_300, 10, 1_200, false),
-            (1_300, 1_300, 100, 1_200, true),
-            (80 << 20, 80 << 20, 10, 1_200, true),
+        for (used, unsaved, log, is_due) in [
+            (700, 700, 200, false),
+            (800, 800, 200, true),
+            (800, 200, 200, false),
+            (900, 900, 10, false),
+            (1_000, 1_000, 10, true),
         ] {
             tasks[0].count(Some((Role::Task, used)));
-            assert_eq!(tasks[0].needs_checkpoint(unsaved, log, group), is_due, "{used} {unsaved} {log} {group}");
+            assert_eq!(tasks[0].needs_checkpoint(unsaved, log), is_due, "{used} {unsaved} {log}");
         }
     }
 }

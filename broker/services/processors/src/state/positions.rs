@@ -4,8 +4,6 @@
 //! positions with the id of the topic that it writes, so that those of an earlier generation or of operator tasks do
 //! not count.
 //!
-//! The table of a stream-table join has a second position, which is in the metadata of the first.
-//!
 //! The metadata also have the counts of the partition, so that these survive a restart, and any node can read them.
 //! They quote records, so no client gets them.
 //!
@@ -31,9 +29,6 @@ pub(crate) struct Position {
     pub(crate) stream_time: Option<Timestamp>,
     /// The last epoch of the partition that is known to have the records before `next`.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
-    /// The next record to copy, if this is the table of a stream-table join.
-    #[serde(skip)]
-    pub(crate) next_copy: Option<Offset>,
     /// The shared time of a repartition task when the position last moved. Unlike `stream_time`, it counts only the
     /// records that advance the stream time of operator tasks.
     #[serde(skip)]
@@ -43,7 +38,7 @@ pub(crate) struct Position {
 impl Position {
     /// Returns the position of a task that has not read a record yet.
     pub(crate) fn at(next: Offset) -> Self {
-        Self { next, stream_time: None, leader_epoch: None, next_copy: None, shared_time: None }
+        Self { next, stream_time: None, leader_epoch: None, shared_time: None }
     }
 
     /// The position in a partition of a source.
@@ -54,7 +49,7 @@ impl Position {
         partition: PartitionIndex,
     ) -> Option<Self> {
         let found = committed.get(&TopicPartition { topic, partition }).and_then(|committed| {
-            let ([times, tag, next_copy, _], epoch) = split_metadata(committed);
+            let ([times, tag, ..], epoch) = split_metadata(committed);
             let (time, shared_time) = times.split_once('/').unwrap_or((times, ""));
             let layout = definition.state.as_ref().map(|state| &state.layout);
             let has_tag = layout.is_none_or(|layout| layout.groups.is_some_and(|groups| groups.to_string() == tag));
@@ -62,7 +57,6 @@ impl Position {
                 next: committed.offset,
                 stream_time: time.parse().ok().map(Timestamp),
                 leader_epoch: Some(committed.leader_epoch),
-                next_copy: next_copy.parse().ok().map(Offset),
                 shared_time: shared_time.parse().ok().map(Timestamp),
             })
         });
@@ -87,7 +81,7 @@ impl Position {
         if let Some(shared_time) = self.shared_time {
             time = Some(format!("{}/{}", time.unwrap_or_default(), shared_time.0));
         }
-        let parts = [time, tag.map(|tag| tag.to_string()), self.next_copy.map(|next| next.to_string()), counts];
+        let parts = [time, tag.map(|tag| tag.to_string()), None, counts];
         let metadata = parts.map(Option::unwrap_or_default).join(" ").trim_end().to_owned();
         let committed = Committed {
             offset: self.next,
@@ -127,7 +121,7 @@ pub(crate) fn committed_counts(
     Some(counts)
 }
 
-/// The times, tag, second position and counts, each empty if it is absent; and the reset epoch.
+/// The times, the tag, a part that only 0.4.0 writes, and the counts, each empty if it is absent; and the reset epoch.
 fn split_metadata(committed: &Committed) -> ([&str; 4], u64) {
     let (metadata, epoch) = split_reset_epoch(committed);
     let mut parts = metadata.splitn(4, ' ');

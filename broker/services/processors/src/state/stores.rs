@@ -104,8 +104,6 @@ pub(crate) struct OperatorState {
     pub(crate) swept: Option<Offset>,
     /// Whether the operator has steps of a migration whose transaction is not committed. Only a restore reverts them.
     pub(crate) is_migrating: bool,
-    /// Why the processor must stop, if the last checkpoint has found a key that exceeds the memory.
-    pub(crate) oversized_key: Option<String>,
 }
 
 /// The file of a task, and its last checkpoint.
@@ -393,7 +391,6 @@ impl OperatorState {
             sweep_start: None,
             swept: None,
             is_migrating: false,
-            oversized_key: None,
         }
     }
 

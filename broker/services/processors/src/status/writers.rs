@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::description::{ClusterReport, Reported};
 use crate::definition::Definition;
 use crate::error::ProcessorError;
+use crate::kinds::aggregate::has_one_row;
 use crate::registry::processors::Processors;
 use crate::types::ProcessorState;
 
@@ -126,6 +127,13 @@ impl WriterWait {
             if progress.rests_until.is_some_and(|end| processors.engine.now() < end) {
                 return None;
             }
+        }
+        // The first row of an aggregate without groups follows from no record.
+        if state == ProcessorState::Running
+            && has_one_row(&writer.image.spec)
+            && reports.values().all(|report| report.state_entries == 0)
+        {
+            return Some(WriterLag::behind(name));
         }
         let pending = reports.values().filter_map(|report| report.position?.stream_time.zip(report.pending_from));
         let pending: Vec<_> = pending.collect();

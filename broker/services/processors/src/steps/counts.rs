@@ -36,9 +36,9 @@ pub(crate) struct Counts {
     /// feature level 18 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tombstones_end: Option<Offset>,
-    /// The time before which a stream-table join may lack rows of this table. Stored from feature level 18 on.
+    /// The end of the records that compaction had removed from a table when a join began to read its versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) doubtful_until: Option<Timestamp>,
+    pub(crate) removed_end: Option<Offset>,
     /// The values of the findings' records, and how many records they cover. Only a materialized view's run has them.
     #[serde(skip)]
     pub(crate) flawed_values: Option<Box<(FlawedValues, u64)>>,
@@ -57,7 +57,7 @@ impl Counts {
         self.failed_expressions += new.failed_expressions;
         self.unsorted += new.unsorted;
         self.tombstones_end = self.tombstones_end.max(new.tombstones_end);
-        self.doubtful_until = self.doubtful_until.max(new.doubtful_until);
+        self.removed_end = self.removed_end.max(new.removed_end);
         self.add_steps(new.steps_out.iter().copied());
         self.formats.add(&new.formats);
         self.findings.add(&new.findings);

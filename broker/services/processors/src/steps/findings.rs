@@ -120,6 +120,11 @@ impl Findings {
         self.causes.values().map(|finding| finding.count).sum()
     }
 
+    /// The first cause with a code.
+    pub(crate) fn cause_with(&self, code: WarningCode) -> Option<&str> {
+        self.causes.iter().find(|(_, finding)| finding.code == Some(code)).map(|(cause, _)| cause.as_str())
+    }
+
     /// Counts records. `first` returns the place of the first one, and what is wrong with it.
     pub(crate) fn count(
         &mut self,
@@ -412,7 +417,6 @@ pub(crate) fn summary_code(code: WarningCode) -> Option<WarningCode> {
         (_, Consequence::Wrong | Consequence::Repeated) => Some(WarningCode::Misread),
         (WarningCode::Late | WarningCode::Lost | WarningCode::Failed, _) => Some(code),
         (WarningCode::DeadLettered, _) => Some(WarningCode::Failed),
-        (WarningCode::TombstonesExpired, _) => Some(WarningCode::Lost),
         (_, Consequence::Missing) => Some(WarningCode::Skipped),
     }
 }

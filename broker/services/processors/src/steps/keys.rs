@@ -17,9 +17,6 @@ use super::findings::{LEFT_NULL_GROUP, NULL_GROUP, WarningRule};
 use super::outcome::{BatchOutcome, InputRecord, Output, RecordFlaw, RecordFlawKind, RowRole};
 use crate::kinds::properties::TimeUse;
 
-/// The key of the one group of an aggregate without `GROUP BY`.
-pub(crate) const ONE_GROUP: &str = "[]";
-
 /// The header of a change with the row that it replaces.
 pub(crate) const OLD_ROW: &str = "old_row";
 /// The group of rows without a key. It is no character.
@@ -43,8 +40,12 @@ pub(super) enum Keying {
 /// The first step of an aggregate or a rank that subtracts. A change becomes its old row, then its new one, each with
 /// its group.
 pub(crate) enum Changes {
-    /// The pointers, and the indexes of the group's columns among them.
-    OfGroups(JsonPointers, Vec<usize>),
+    /// `indexes` are those of the group's columns among the pointers.
+    OfGroups {
+        pointers: JsonPointers,
+        indexes: Vec<usize>,
+        keeps_null: bool,
+    },
     OfPartitions(Arc<OverPlan>),
 }
 
@@ -115,11 +116,11 @@ impl TimeUse {
 }
 
 impl Changes {
-    pub(crate) fn new(group_by: &[String]) -> Result<Self, JsonPointerError> {
+    pub(crate) fn new(group_by: &[String], keeps_null: bool) -> Result<Self, JsonPointerError> {
         let mut pointers = JsonPointers::default();
         let indexes = group_by.iter().map(|pointer| Ok(pointers.add(&pointer.parse()?)));
         let indexes = indexes.collect::<Result<_, JsonPointerError>>()?;
-        Ok(Self::OfGroups(pointers, indexes))
+        Ok(Self::OfGroups { pointers, indexes, keeps_null })
     }
 
     pub(crate) fn run(&self, batch: &CallBatch, judged: &mut BatchOutcome) -> Result<Vec<Output>, MalformedRecord> {
@@ -158,13 +159,14 @@ impl Changes {
     }
 
     fn group(&self, row: &[u8]) -> Option<Bytes> {
-        let (pointers, indexes) = match self {
-            Self::OfGroups(pointers, indexes) => (pointers, indexes),
+        let (pointers, indexes, keeps_null) = match self {
+            Self::OfGroups { pointers, indexes, keeps_null } => (pointers, indexes, *keeps_null),
             Self::OfPartitions(plan) => return Some(plan.group_of(row)),
         };
         let mut found = Vec::new();
         pointers.find(row, &mut found);
-        Some(group_key(&indexes.iter().map(|index| found[*index]).collect::<Vec<_>>())?.into_owned().into())
+        let values: Vec<_> = indexes.iter().map(|index| found[*index]).collect();
+        (keeps_null || !values.iter().copied().any(is_null)).then(|| group_key(&values).into_owned().into())
     }
 }
 
@@ -178,9 +180,14 @@ pub(crate) fn key_of<'a>(group: &'a str, buffer: &'a mut Vec<u8>) -> Option<&'a 
     Some(buffer)
 }
 
+/// Whether the JSON at a pointer is null or missing.
+pub(super) fn is_null(found: Option<&str>) -> bool {
+    found.is_none_or(|json| json == "null")
+}
+
 fn skip_null_group(offset: Offset, judged: &mut BatchOutcome) {
     judged.skip(RecordFlawKind::NoGroup, offset, || {
-        RecordFlaw::new(WarningCode::NullGroup, NULL_GROUP, "use COALESCE or LIVE to keep such rows")
+        RecordFlaw::new(WarningCode::NullGroup, NULL_GROUP, "REBUILD the query to keep such rows")
     });
 }
 

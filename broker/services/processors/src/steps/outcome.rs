@@ -9,9 +9,22 @@ use levada_engine::RecordLocation;
 use levada_extension::MalformedRecord;
 use levada_model::{ModuleRef, Offset, Record, Timestamp, WarningCode};
 use levada_sql::{Fault, GroupRows};
-use levada_streams::ReleasedTime;
+use levada_streams::{LostVersions, ReleasedTime};
+use serde::{Deserialize, Serialize};
 
 use super::findings::WarningRule;
+
+/// What a repartition task tells all operator tasks. The names are part of the format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TaskNotice {
+    /// The task has run and has caught up for so many further milliseconds.
+    CaughtUp(u64),
+    /// The sources accept writes since this time, and may have refused them before.
+    Writable(Timestamp),
+    /// The table of the join had lost versions before the task began.
+    LostVersions(LostVersions),
+}
 
 /// The result for a batch. All lists are in the order of the offsets.
 #[derive(Default)]
@@ -37,6 +50,8 @@ pub(crate) struct BatchOutcome {
     pub(crate) quiet_at: Option<Timestamp>,
     /// The release records of the repartition task.
     pub(crate) releases: Vec<(Offset, ReleasedTime)>,
+    /// What some of these records tell besides.
+    pub(crate) notices: Vec<(Offset, TaskNotice)>,
 }
 
 /// What a built-in step cannot use. Each kind has one text for a document.
@@ -59,6 +74,8 @@ pub(super) enum RecordFlawKind {
     },
     NoGroup,
     LeftNullGroup,
+    /// A rekey with this index, or else the group, has found null.
+    NullKey(Option<usize>),
 }
 
 /// The records of a batch with one kind of flaw.
@@ -116,6 +133,7 @@ pub(crate) enum RowRole {
     Replaced = 2,
     Left = 3,
     Right = 4,
+    /// Only 0.4.0 has written it.
     Copy = 5,
     LeftWithoutKey = 6,
     RightWithoutKey = 7,

@@ -7,7 +7,7 @@ use levada_extension::{CallRecord, CallSection, SectionWriter, partition_of_key}
 use levada_model::{Header, ModuleDigest, ModuleName, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use levada_streams::{RecordPlace, ReleasedTime};
 
-use super::outcome::{Output, RowRole};
+use super::outcome::{Output, RowRole, TaskNotice};
 
 /// The name of the header after those of the record.
 const ORIGIN: &str = "origin";
@@ -15,9 +15,11 @@ const ORIGIN: &str = "origin";
 const STORED: &str = "stored";
 /// The name of the last header, for [`Output::item_index`].
 const ITEM: &str = "item";
+/// The name of the header with a [`TaskNotice`].
+const NOTICE: &str = "notice";
 /// The flag for a record that had a key.
 const HAS_KEY: u8 = 1;
-/// The flag for an event time that is too far ahead of the stored timestamp.
+/// The flag for an event time that is after the stored timestamp, which stands for the record's arrival.
 const IS_AHEAD: u8 = 2;
 /// The flag for a record that names the versions of the steps' modules.
 const HAS_MODULES: u8 = 4;
@@ -87,22 +89,11 @@ impl Output {
         self.origin.as_ref().is_some_and(|origin| origin[0] & IS_HELD != 0)
     }
 
-    /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp,
-    /// it is the stored one, so that one wrong clock makes no other record late. For a repartitioned record, this was
-    /// decided before.
-    pub(crate) fn advances_to(&self, ahead_ms: i64) -> Timestamp {
-        match self.origin.as_deref().and_then(OriginHeader::decode) {
-            Some(origin) if origin.flags & IS_AHEAD != 0 && origin.stored_at.0 >= 0 => origin.stored_at,
-            Some(_) => self.timestamp,
-            None => time_unless_ahead(self.timestamp, self.stored_at, ahead_ms),
-        }
+    /// The timestamp of a repartitioned record in its source, if that bounds stream time.
+    pub(crate) fn noted_arrival(&self) -> Option<Timestamp> {
+        let origin = self.origin.as_deref().filter(|origin| origin[0] & IS_AHEAD != 0)?;
+        Some(OriginHeader::decode(origin)?.stored_at)
     }
-}
-
-/// [`Output::advances_to`] for a record that is not repartitioned.
-pub(crate) fn time_unless_ahead(time: Timestamp, stored_at: Timestamp, ahead_ms: i64) -> Timestamp {
-    // A record of a Kafka producer can have no timestamp, which is -1. Then there is nothing to compare with.
-    if stored_at.0 >= 0 && time.0 > stored_at.0.saturating_add(ahead_ms) { stored_at } else { time }
 }
 
 /// The partition of a group key: the one that the built-in partitioner selects for a record with this key.
@@ -115,7 +106,7 @@ pub(crate) fn wrap(
     output: &Output,
     topic: &TopicName,
     partition: PartitionIndex,
-    ahead_ms: i64,
+    is_ahead: bool,
     versions: &[StepVersion],
     is_held: bool,
 ) -> Record {
@@ -126,7 +117,6 @@ pub(crate) fn wrap(
     });
     let topic = topic.as_str();
     let key = output.record.key.as_deref();
-    let is_ahead = output.advances_to(ahead_ms) != output.timestamp;
     let mut origin = Vec::with_capacity(FIXED_BYTES + topic.len() + key.map_or(0, <[u8]>::len));
     let flags = (HAS_KEY * u8::from(key.is_some())) | (IS_AHEAD * u8::from(is_ahead)) | (IS_HELD * u8::from(is_held));
     origin.put_u8(flags | ((output.role as u8) << ROLE_SHIFT));
@@ -165,6 +155,19 @@ pub(crate) fn release_record(ReleasedTime { limit, is_last, shared }: ReleasedTi
     Record { value: Some(value.into()), ..Record::default() }
 }
 
+/// A release that advances nothing, with a notice.
+pub(crate) fn notice_record(notice: TaskNotice) -> Record {
+    let value = serde_json::to_vec(&notice).expect("plain data has a JSON form");
+    let headers = vec![Header { name: NOTICE.to_owned(), value: Some(value.into()) }];
+    Record { headers, ..release_record(ReleasedTime { limit: Timestamp(0), is_last: false, shared: None }) }
+}
+
+/// The notice of a record without a key, if it has one.
+pub(super) fn notice_of(record: &CallRecord<'_>) -> Option<TaskNotice> {
+    let header = record.to_record().ok()?.headers.pop_if(|header| header.name == NOTICE)?;
+    serde_json::from_slice(&header.value?).ok()
+}
+
 /// Whether a record says up to which time the repartition task has read all records.
 pub(crate) fn is_time_record(record: &CallRecord<'_>) -> bool {
     record.key.is_none() && record.value.is_none()
@@ -196,20 +199,4 @@ pub(super) fn unwrap(output: &mut Output, topic: &TopicName) -> Option<Bytes> {
     output.role = *ROLES.get(usize::from(origin.flags >> ROLE_SHIFT))?;
     output.origin = Some(bytes);
     std::mem::replace(&mut output.record.key, key)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_record_without_a_stored_timestamp_advances_stream_time_to_its_event_time() {
-        for (stored_at, wanted) in [(-1, 5_000), (0, 0)] {
-            let output = Output {
-                stored_at: Timestamp(stored_at),
-                ..Output::new(Offset(0), Timestamp(5_000), Record::default())
-            };
-            assert_eq!(output.advances_to(1_000), Timestamp(wanted));
-        }
-    }
 }

@@ -11,12 +11,13 @@ use levada_extension::{
     CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointer, JsonPointerError, JsonPointers, MalformedRecord,
 };
 use levada_metadata::{KeyPointers, OperatorSpec, ProcessorSpec, ProcessorStep};
-use levada_model::{Counting, JsonTest, TimeReading, TimeUnit, Timestamp, TopicName, json, limits};
+use levada_model::{Counting, JsonTest, NULL_KEY, TimeReading, TimeUnit, Timestamp, TopicName, json, limits};
 use levada_streams::group_key;
 
+use super::keys::is_null;
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use super::repartitioned;
-use crate::kinds::properties::{OperatorInput, OperatorProperties, TimeUse};
+use crate::kinds::properties::{OperatorInput, OperatorProperties, ResultMeaning, TimeUse};
 use crate::kinds::properties_of;
 pub(crate) use flaws::describe_field;
 
@@ -32,11 +33,15 @@ pub(super) struct Scan {
     keeps_tombstones: bool,
     /// Whether a value that is not JSON fails if it should have the time or the group key. Otherwise it is skipped.
     needs_json: bool,
+    /// See [`ProcessorSpec::keeps_null_keys`].
+    pub(super) keeps_null_keys: bool,
     /// The steps, with their indexes in the definition.
     steps: Vec<(usize, Step)>,
     end: End,
     /// What the aggregate at the end of the scan does with the time.
     time_use: TimeUse,
+    /// Whether the operator at the end of the scan takes NULL as a group.
+    has_null_group: bool,
     number: Option<usize>,
 }
 
@@ -51,6 +56,20 @@ struct KeyFields {
     is_of_key: bool,
     /// The indexes of the fields among the pointers of the scan, if the fields are in the value.
     indexes: Vec<usize>,
+}
+
+/// The key that some fields make.
+struct FoundKey<'a> {
+    text: Cow<'a, str>,
+    /// How many of the fields are null or missing.
+    nulls: usize,
+}
+
+/// The key of a record after the steps so far.
+enum NewKey<'a> {
+    Unchanged,
+    Null,
+    Text(Cow<'a, str>),
 }
 
 /// What happens to the records that pass the steps.
@@ -116,6 +135,7 @@ impl Scan {
         self.number = spec.kind.pointer().map(|pointer| self.add(pointer)).transpose()?;
         self.time_use = properties.time_use;
         self.needs_json = properties.input == OperatorInput::Event;
+        self.has_null_group = self.keeps_null_keys && properties.results == ResultMeaning::Aggregates;
         self.end = End::Group(group_by.map(|key| self.add_key(key)).transpose()?);
         Ok(self)
     }
@@ -150,6 +170,7 @@ impl Scan {
             if let End::Repartitioned = self.end {
                 judged.quiet_at = None;
                 if record.key.is_none() {
+                    judged.notices.extend(repartitioned::notice_of(&record).map(|notice| (record.offset, notice)));
                     match repartitioned::released_time(&record) {
                         Some(released) => judged.releases.push((record.offset, released)),
                         None => judged.quiet_at = Some(record.timestamp),
@@ -187,7 +208,11 @@ impl Scan {
             .and_then(json::text)
             .map(|text| TimeReading::of(&text, self.time_unit.map_or(Counting::Assumed, Counting::Stated)))
         {
-            Some(Ok(reading)) => return Some(reading.or_warn(|doubt| self.note_unit(record, at, doubt, judged)).ms),
+            Some(Ok(reading)) => {
+                let mut is_usable = true;
+                let time = reading.or_warn(|doubt| is_usable = self.judge_unit(record, at, doubt, judged)).ms;
+                return is_usable.then_some(time);
+            }
             _ if self.reject_non_json(record, "timestamp", judged) => (),
             other => self.skip_time(record, at, other.and_then(Result::err), judged),
         }
@@ -201,7 +226,7 @@ impl Scan {
         found: &[Option<&str>],
         judged: &mut BatchOutcome,
     ) -> Result<Option<Output>, MalformedRecord> {
-        let mut key = None::<Cow<'_, str>>;
+        let mut key = NewKey::Unchanged;
         for (index, step) in &self.steps {
             match step {
                 Step::Filter(filter, at) if filter.keeps_found(found[*at]) => {
@@ -216,19 +241,26 @@ impl Scan {
                     return Ok(None);
                 }
                 Step::Rekey(fields) => {
-                    let old_key = key.as_deref().map(str::as_bytes).or(record.key);
-                    let Some(new_key) = fields.find(old_key, found) else {
+                    let old_key = key.bytes(record);
+                    let found_key = fields.find(old_key, found);
+                    if found_key.nulls > 0 && !fields.allows_null(self.keeps_null_keys, record, old_key) {
                         fields.skip(Some(*index), record, old_key, judged);
                         return Ok(None);
-                    };
-                    key = Some(new_key);
+                    }
+                    let has_no_key = found_key.nulls > 0 && found_key.nulls == fields.pointers.len();
+                    if found_key.nulls > 0 {
+                        fields.note_null(Some(*index), record, old_key, judged);
+                    }
+                    key = if has_no_key { NewKey::Null } else { NewKey::Text(found_key.text) };
                 }
             }
             judged.passed[*index].push(record.offset);
         }
         let mut output = Output::new(record.offset, time, record.to_record()?);
-        if let Some(key) = key {
-            output.record.key = Some(shared(key, &output));
+        match key {
+            NewKey::Unchanged => (),
+            NewKey::Null => output.record.key = None,
+            NewKey::Text(key) => output.record.key = Some(shared(key, &output)),
         }
         if let (Some(number), Some(value)) = (self.number.and_then(|at| found[at]), record.value) {
             output.number = range_in(value, number);
@@ -246,16 +278,24 @@ impl Scan {
         let group = match &self.end {
             End::Pass => return Some(output),
             End::Map(step, map) => return apply_map(*step, map, record, output, judged),
+            End::Group(None) if output.record.key.is_none() && self.has_null_group => {
+                flaws::note_no_key(record, judged);
+                Some(NULL_KEY.into())
+            }
             End::Group(None) => output.record.key.clone(),
             End::Group(Some(fields)) => {
                 let key = output.record.key.as_deref();
-                let Some(group) = fields.find(key, found) else {
+                let group = fields.find(key, found);
+                if group.nulls > 0 && !fields.allows_null(self.has_null_group, record, key) {
                     if fields.is_of_key || !self.reject_non_json(record, "group_by", judged) {
                         fields.skip(None, record, key, judged);
                     }
                     return None;
-                };
-                Some(shared(group, &output))
+                }
+                if group.nulls > 0 {
+                    fields.note_null(None, record, key, judged);
+                }
+                Some(shared(group.text, &output))
             }
             End::Repartitioned => repartitioned::unwrap(&mut output, record.topic),
         };
@@ -284,17 +324,41 @@ impl Scan {
     }
 }
 
+impl<'a> FoundKey<'a> {
+    fn of(found: &[Option<&'a str>]) -> Self {
+        Self { text: group_key(found), nulls: found.iter().filter(|json| is_null(**json)).count() }
+    }
+}
+
+impl NewKey<'_> {
+    fn bytes<'a>(&'a self, record: &CallRecord<'a>) -> Option<&'a [u8]> {
+        match self {
+            Self::Unchanged => record.key,
+            Self::Null => None,
+            Self::Text(text) => Some(text.as_bytes()),
+        }
+    }
+}
+
 impl KeyFields {
     /// The new key of a record that has `key` now.
-    fn find<'a>(&self, key: Option<&[u8]>, found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
+    fn find<'a>(&self, key: Option<&[u8]>, found: &[Option<&'a str>]) -> FoundKey<'a> {
         match self.indexes[..] {
             _ if self.is_of_key => {
                 let found: Vec<_> = self.pointers.iter().map(|pointer| pointer.find(key?)).collect();
-                group_key(&found).map(|key| Cow::Owned(key.into_owned()))
+                let FoundKey { text, nulls } = FoundKey::of(&found);
+                FoundKey { text: Cow::Owned(text.into_owned()), nulls }
             }
-            [at] => group_key(&[found[at]]),
-            _ => group_key(&self.indexes.iter().map(|at| found[*at]).collect::<Vec<_>>()),
+            [at] => FoundKey::of(&[found[at]]),
+            _ => FoundKey::of(&self.indexes.iter().map(|at| found[*at]).collect::<Vec<_>>()),
         }
+    }
+
+    /// Whether a record stays although its new key has null. A tombstone has no fields at all, and neither has what is
+    /// not JSON.
+    fn allows_null(&self, keeps_null: bool, record: &CallRecord<'_>, key: Option<&[u8]>) -> bool {
+        let document = if self.is_of_key { key } else { record.value };
+        keeps_null && document.map_or(self.is_of_key, |document| json::check(document).is_ok())
     }
 }
 
@@ -326,7 +390,7 @@ fn apply_map(
 /// A key that was found in the value of an output. If possible, it shares the value's memory.
 fn shared(key: Cow<'_, str>, output: &Output) -> Bytes {
     match (key, &output.record.value) {
-        (Cow::Borrowed(key), Some(value)) => value.slice_ref(key.as_bytes()),
+        (Cow::Borrowed(key), Some(value)) if key != NULL_KEY => value.slice_ref(key.as_bytes()),
         (key, _) => key.into_owned().into(),
     }
 }

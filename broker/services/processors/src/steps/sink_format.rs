@@ -116,6 +116,21 @@ pub(crate) fn passes_records(spec: &ProcessorSpec) -> bool {
     }
 }
 
+/// Whether a definition can change some values and pass others on. Without a format for its sink, the first ones would
+/// be JSON, and the others would keep their schema.
+pub(crate) fn may_change_some_values(spec: &ProcessorSpec) -> bool {
+    let changes = |step: &ProcessorStep| match step {
+        ProcessorStep::Filter { .. } | ProcessorStep::Rekey(_) => false,
+        ProcessorStep::Select(text) => from_text::<SelectStep>(text).is_none_or(|select| select.columns.is_some()),
+        ProcessorStep::Map { .. }
+        | ProcessorStep::Transform { .. }
+        | ProcessorStep::TransformWithRules { .. }
+        | ProcessorStep::TransformWithOutputs { .. }
+        | ProcessorStep::Call { .. } => true,
+    };
+    passes_records(spec) && (spec.stateful().is_some() || spec.all_steps().any(changes))
+}
+
 /// The decoders of the sources that have schemas.
 pub(crate) fn source_decoders(engine: &EngineHandle, spec: &ProcessorSpec) -> Vec<Decoder> {
     let topics = spec.sources.iter().filter_map(|source| engine.topic(&source.topic));

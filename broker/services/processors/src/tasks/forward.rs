@@ -89,7 +89,7 @@ impl SinkTimes {
         Self {
             has_column: has_sink_time(&plan.spec),
             accepted: is_checked.then(|| Timestamp(0)..=latest_time(&sink, now)),
-            ahead_ms: task.sources[0].ahead_ms(),
+            ahead_ms: task.sources[0].topic.state().config.timestamp_after_max_ms,
         }
     }
 
@@ -104,7 +104,10 @@ impl SinkTimes {
     fn accepted_until(&self, outputs: &[&Output]) -> Option<Timestamp> {
         // A record without a timestamp proves no time.
         let stamped = outputs.iter().filter(|output| output.stored_at.0 >= 0);
-        stamped.map(|output| output.advances_to(self.ahead_ms).max(output.stored_at)).max()
+        let accepted = stamped.map(|&&Output { timestamp, stored_at, .. }| {
+            if timestamp.0 > stored_at.0.saturating_add(self.ahead_ms) { stored_at } else { timestamp.max(stored_at) }
+        });
+        accepted.max()
     }
 
     /// The time -1 must not pass for a missing timestamp, for which a record gets the time of the clock.

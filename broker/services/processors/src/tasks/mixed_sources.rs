@@ -13,7 +13,6 @@ use crate::catalog::CatalogEntry;
 use crate::definition::Definition;
 use crate::document::{is_table, reads_of};
 use crate::kinds::join::join_of;
-use crate::kinds::properties::StreamTime;
 use crate::kinds::properties_of;
 use crate::parts::from_text;
 
@@ -43,7 +42,7 @@ impl MixingWatch {
 
 /// Whether a document has stream time, and reads a stream that is mixed.
 pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
-    properties_of(spec).is_some_and(|properties| properties.stream_time != StreamTime::Unused || properties.has_rounds)
+    properties_of(spec).is_some_and(|properties| properties.stream_time.acts_at_once() || properties.has_rounds)
         && reads_mixed_stream(image, spec)
 }
 

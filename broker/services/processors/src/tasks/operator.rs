@@ -19,13 +19,15 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_extension::{ModuleDigest, Moment};
+use levada_extension::{ModuleDigest, ModuleWork, Moment};
 use levada_model::{Offset, Timestamp, limits};
+use levada_streams::ONE_GROUP;
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use super::mixed_sources::{MixingWatch, has_mixed_source, may_reorder_groups};
+use super::real_time::{CaughtUpTime, WriteWatch};
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::stage_rows::delete_before;
@@ -72,6 +74,11 @@ pub(crate) struct OperatorTask {
     quiet_at: Option<Timestamp>,
     /// The wall clock, if this task reads the source directly. Otherwise the repartition task has it.
     wall_clock: Option<WallClock>,
+    /// The time for the default grace period, under the same condition.
+    caught_up: Option<CaughtUpTime>,
+    write_watch: WriteWatch,
+    /// The end of the source when the task began, if it reads the source directly.
+    replay_end: Offset,
     failed_windows: FailedWindows,
     /// The failed attempts for the next rows, the next timer, or the next waiting record.
     attempts: u32,
@@ -92,6 +99,11 @@ impl Work for OperatorTask {
         self.store.restore(processors, &self.operator_plan).await?;
         let reads_source = self.store.shared.layout.groups.is_none();
         self.wall_clock = (reads_source && self.operator_plan.has_wall_clock()).then(WallClock::new);
+        self.caught_up = (reads_source && self.operator_plan.counts_real_time()).then(CaughtUpTime::new);
+        self.write_watch = WriteWatch::default();
+        if reads_source {
+            self.replay_end = task.sources[0].partition.last_stable_offset();
+        }
         if self.operator_plan.depends_on_order() {
             let check = OrderCheck { began: processors.engine.now() };
             self.order_check = Some((check, MixingWatch::new(may_reorder_groups)));
@@ -114,7 +126,8 @@ impl Work for OperatorTask {
         self.modules.clone_from(&state.note.modules);
         drop(state);
         self.delete_read_records(&task.sources[0], processors).await;
-        self.take_over(task, processors).await
+        self.take_over(task, processors).await?;
+        self.ask_for_owed_rows(processors).await
     }
 
     async fn run_iteration(&mut self, task: &mut Task, processors: &Processors) -> Result<Iteration, Halt> {
@@ -125,12 +138,9 @@ impl Work for OperatorTask {
             task.note_change();
             return Ok(Iteration::Commit);
         }
-        self.follow_wall_clock(task, processors).await?;
-        let mut state = self.state().await;
-        if let Some(reason) = state.oversized_key.take() {
-            return Err(Halt::failed(reason));
-        }
-        let has_backlog = state.operator.has_backlog();
+        self.follow_clocks(task, processors).await?;
+        let state = self.state().await;
+        let has_backlog = state.operator.has_backlog() || state.operator.owes_rows();
         self.store.delete_swept(processors, state).await;
         let iteration = if has_backlog || task.sources[0].has_news() {
             self.process(task, processors, has_backlog).await?
@@ -201,6 +211,9 @@ impl OperatorTask {
             batch: None,
             quiet_at: None,
             wall_clock: None,
+            caught_up: None,
+            write_watch: WriteWatch::default(),
+            replay_end: Offset(0),
             failed_windows,
             attempts: 0,
             mixing: MixingWatch::new(has_mixed_source),
@@ -268,12 +281,17 @@ impl OperatorTask {
             Break(iteration) => return Ok(iteration),
         };
         let (released, next_release) = batch.releases_around(task.sources[0].position.next);
-        if let Some(mut released) = released {
-            let now = processors.engine.now();
-            if task.sources[0].page_times.are_possible() {
-                released.shared = released.shared.map(|shared| shared.min(now));
-            }
-            self.follow_release(released, now).await;
+        let notices = batch.notices_from(task.sources[0].position.next);
+        if let Some(released) = released {
+            self.follow_release(released, processors.engine.now()).await;
+        }
+        if let Some((last, _)) = notices.last() {
+            // At once, because a notice must not count again if the next record needs another attempt.
+            let next = last.advance(1);
+            self.follow_notices(notices).await;
+            task.settle(processors, &mut batch, next).await?;
+            self.keep_rest(task, batch).await;
+            return Ok(Iteration::Done);
         }
         let end = next_release.unwrap_or(batch.input.next);
         let first = batch.index_of(task.sources[0].position.next);
@@ -294,12 +312,33 @@ impl OperatorTask {
             }
             FoldOutcome::Retry(waiting) => Iteration::Retry(0, waiting),
         };
+        self.keep_rest(task, batch).await;
+        Ok(iteration)
+    }
+
+    /// Keeps a batch for the next iteration, unless all its records are done.
+    async fn keep_rest(&mut self, task: &Task, batch: Batch) {
         if task.sources[0].position.next < batch.input.next {
             self.batch = Some(batch);
         } else {
             self.follow_time_records(&batch).await;
         }
-        Ok(iteration)
+    }
+
+    /// Lets the operator give the rows that need no record. Another version or config of the aggregator may compute the
+    /// rows on which an earlier task has failed.
+    async fn ask_for_owed_rows(&self, processors: &Processors) -> Result<(), Halt> {
+        let task_count = self.store.shared.layout.task_count;
+        if self.operator_plan.has_one_row && partition_of(ONE_GROUP.as_bytes(), task_count) == self.store.index {
+            let aggregator = self.load(processors).await?;
+            let now = processors.engine.now();
+            let created = aggregator.clone();
+            let value = aggregator.run(ModuleWork::Process, move |_| created.value_without_records(now));
+            let value = value.await.map_err(Halt::Backoff)?;
+            self.state().await.operator.give_empty_row(value.map_err(Halt::failed)?);
+        }
+        self.state().await.operator.retry_unwritten_rows();
+        Ok(())
     }
 
     async fn next_batch(

@@ -7,10 +7,10 @@
 //! the same time (`read_ahead`). A [`RoundClock`] decides how far the task reads, and [`TaskClock`] when new records
 //! advance stream time. `rounds`, `stream_time` and `writer_check` do the I/O for these clocks.
 //!
-//! The table of a stream-table join is read twice. Its *copy* is at the end before each merge, so that a record of the
-//! stream finds the first row of its key, also if that row is later.
+//! The table of a stream-table join is read before its stream, so that a record finds each version that was stored
+//! before it, whatever the times are.
 
-mod history;
+mod look_ups;
 mod output;
 mod rounds;
 mod stream_time;
@@ -23,24 +23,25 @@ use std::sync::Arc;
 use levada_engine::Topic;
 use levada_metadata::{StartPosition, StateLayout, Then};
 use levada_model::{Offset, PartitionIndex, limits};
-use levada_streams::{DELAY_STEP, HOLD_STEP, RoundClock, RoundOrder, TaskClock};
+use levada_streams::{DELAY_STEP, HOLD_STEP, RoundBounds, RoundClock, RoundOrder, TaskClock};
 use levada_threads::{CpuWork, run_for};
 use tokio::time::Instant;
 
 use super::mixed_sources::{MixingWatch, has_mixed_source};
+use super::real_time::{CaughtUpTime, WriteWatch};
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::{Iteration, Task, Work};
 use super::wall_clock::WallClock;
 use crate::definition::TaskId;
 use crate::operator::OperatorPlan;
-use crate::operator::compacted_history::CompactedHistory;
 use crate::operator::merge::Queue;
+use crate::operator::time_bounds::{TimeBounds, has_append_times};
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
-use crate::steps::outcome::Output;
 use crate::steps::repartitioned::StepVersion;
 use crate::task_error::Halt;
+use look_ups::is_only_table;
 use output::{QueueOrigin, append, merge};
 use rounds::RoundWait;
 use writer_check::WriterCheck;
@@ -50,12 +51,12 @@ pub(crate) struct RepartitionTask {
     layout: StateLayout,
     groups: Arc<Topic>,
     operator_plan: Arc<OperatorPlan>,
-    /// The number of the task's sources that are no copies.
-    source_count: usize,
-    /// The index of each copy's source.
-    copied: Vec<usize>,
-    /// The offsets that the copies must reach before the next merge, once its batches are read.
-    copy_ends: Option<Vec<Offset>>,
+    /// Whether each source is a table that the stream of a join looks up.
+    is_table: Vec<bool>,
+    /// The end of each source when the round began to read. The tables must reach it before the stream continues.
+    table_ends: Option<Vec<Offset>>,
+    /// The end of each source when the task began.
+    replay_ends: Vec<Offset>,
     /// The next records of the sources that have any, by the index of the source.
     batches: BTreeMap<usize, Batch>,
     /// The partitions that got records since the last time records.
@@ -72,33 +73,26 @@ pub(crate) struct RepartitionTask {
     mixing: MixingWatch,
     writer_check: WriterCheck,
     wall_clock: Option<WallClock>,
-    /// The history of the table, in a stream-table join.
-    history: Option<CompactedHistory>,
+    caught_up: Option<CaughtUpTime>,
+    write_watch: WriteWatch,
 }
 
 impl RepartitionTask {
-    /// Adds the copies to the sources.
     pub(crate) fn new(
         layout: StateLayout,
         groups: Arc<Topic>,
         operator_plan: Arc<OperatorPlan>,
-        sources: &mut Vec<Source>,
+        sources: &[Source],
     ) -> Self {
-        let table = operator_plan.stream_table().map(|join| &*join.right.topic);
-        let copied: Vec<_> =
-            (0..sources.len()).filter(|index| Some(sources[*index].topic.name().as_str()) == table).collect();
-        let source_count = sources.len();
-        for index in &copied {
-            sources.push(sources[*index].copy());
-        }
+        let is_table = sources.iter().map(|source| is_only_table(&operator_plan, source)).collect();
         let rounds = new_rounds(&operator_plan);
         Self {
             layout,
             groups,
             operator_plan,
-            source_count,
-            copied,
-            copy_ends: None,
+            is_table,
+            table_ends: None,
+            replay_ends: Vec::new(),
             batches: BTreeMap::new(),
             written: BTreeSet::new(),
             time_records_at: Instant::now(),
@@ -109,13 +103,15 @@ impl RepartitionTask {
             mixing: MixingWatch::new(has_mixed_source),
             writer_check: WriterCheck::default(),
             wall_clock: None,
-            history: None,
+            caught_up: None,
+            write_watch: WriteWatch::default(),
         }
     }
 
-    /// The sources without the copies.
-    fn sources<'a>(&self, task: &'a Task) -> &'a [Source] {
-        &task.sources[..self.source_count]
+    fn time_bounds(&self, task: &Task, processors: &Processors) -> Vec<TimeBounds> {
+        let now = processors.engine.now();
+        let has_append_times = has_append_times(&processors.engine, &task.plan.spec);
+        self.replay_ends.iter().map(|end| self.operator_plan.time_bounds(now, has_append_times, *end)).collect()
     }
 
     /// Reads the next batch of each source that has none. Returns the result of the iteration if it is over.
@@ -125,7 +121,7 @@ impl RepartitionTask {
             task.refresh_sources().await?;
             let filled = self.batches.len();
             let mut ahead = 0;
-            for source in 0..self.source_count {
+            for source in 0..task.sources.len() {
                 ahead = self.read_ahead(task, processors, ahead.max(source));
                 if !self.batches.contains_key(&source) && task.sources[source].has_news() {
                     match task.next_batch(processors, source).await? {
@@ -143,7 +139,7 @@ impl RepartitionTask {
     /// Starts the jobs for the next batches of the sources from `first` on. Returns the first source that must wait for
     /// its job.
     fn read_ahead(&self, task: &mut Task, processors: &Processors, first: usize) -> usize {
-        let count = self.source_count;
+        let count = task.sources.len();
         let waiting = (first..count).find(|source| {
             let next = self.batches.get(source).map_or(task.sources[*source].position.next, |batch| batch.input.next);
             !task.read_ahead(processors, *source, next)
@@ -151,67 +147,43 @@ impl RepartitionTask {
         waiting.unwrap_or(count)
     }
 
-    /// Copies the next batch of each partition of the table that is not at its end. Returns the result of the iteration
-    /// if the merge must wait.
-    async fn copy_table(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Iteration>, Halt> {
-        let copies = &task.sources[self.source_count..];
-        let ends = self
-            .copy_ends
-            .get_or_insert_with(|| copies.iter().map(|copy| copy.partition.last_stable_offset()).collect());
-        let mut is_behind = false;
-        for (source, end) in (self.source_count..).zip(ends.clone()) {
-            if task.sources[source].position.next >= end || !task.sources[source].has_news() {
-                continue;
-            }
-            let mut batch = match task.next_batch(processors, source).await? {
-                Continue(batch) => batch,
-                Break(iteration) => return Ok(Some(iteration)),
-            };
-            self.note_copies(&task.sources[source], &batch);
-            let next = batch.input.next;
-            task.read_ahead(processors, source, next);
-            let origin = QueueOrigin::new(task, &batch, false);
-            let outputs = batch.outputs.clone();
-            let task_count = self.layout.task_count;
-            let who = task.plan.user.who().clone();
-            let records =
-                run_for(&who, CpuWork::Parse, size_of_val(&outputs[..]), move || origin.copy(&outputs, task_count));
-            task.sources[source].is_whole = false;
-            append(&self.groups, task, processors, records.await).await?;
-            task.settle(processors, &mut batch, next).await?;
-            is_behind |= next < end;
-        }
-        Ok(is_behind.then_some(Iteration::Done))
-    }
-
-    fn queue(&self, task: &Task, batch: &Batch) -> Queue {
+    fn queue(&self, task: &Task, batch: &Batch, times: TimeBounds) -> Queue {
         let source = &task.sources[batch.source];
         let ends_early = task.plan.spec.on_error.then == Then::Pause && !batch.judged.rejected.is_empty();
-        let has_more = ends_early || batch.input.next < source.partition.high_watermark();
+        // A table that is written without a pause must not keep its stream waiting.
+        let table_end = self.table_end(batch.source);
+        let has_more = ends_early || batch.input.next < table_end.unwrap_or_else(|| source.partition.high_watermark());
         Queue {
             next: batch.index_of(source.position.next),
-            bounds: self.rounds.bounds(batch.source),
-            ..Queue::new(batch.outputs.clone(), source.ahead_ms(), has_more)
+            times,
+            comes_first: table_end.is_some(),
+            bounds: if table_end.is_some() { RoundBounds::ALL } else { self.rounds.bounds(batch.source) },
+            ..Queue::new(batch.outputs.clone(), has_more)
         }
     }
 
     /// Writes the earliest records of the batches, and moves the positions. Returns whether a record waits for the next
     /// round.
     async fn write_earliest(&mut self, task: &mut Task, processors: &Processors) -> Result<bool, Halt> {
-        let mut queues: Vec<_> = self.batches.values().map(|batch| self.queue(task, batch)).collect();
-        let names_versions = self.operator_plan.properties.has_entries;
-        let origins: Vec<_> =
-            self.batches.values().map(|batch| QueueOrigin::new(task, batch, names_versions)).collect();
+        let times = self.time_bounds(task, processors);
+        let mut queues: Vec<_> =
+            self.batches.values().map(|batch| self.queue(task, batch, times[batch.source])).collect();
+        let operator_plan = self.operator_plan.clone();
+        let is_upgraded = processors.engine.image().nodes.is_upgraded();
+        let origins = self
+            .batches
+            .values()
+            .map(|batch| QueueOrigin::new(task, batch, &operator_plan, times[batch.source], is_upgraded));
+        let origins: Vec<_> = origins.collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
         let mut named = std::mem::take(&mut self.named);
-        let mut without_batch =
-            self.sources(task).iter().enumerate().filter(|(index, _)| !self.batches.contains_key(index));
+        let mut without_batch = task.sources.iter().enumerate().filter(|(index, _)| !self.batches.contains_key(index));
         if self.clock.is_history() && without_batch.any(|(_, source)| !source.is_at_end()) {
             self.clock.end_history();
         }
         let mut clock = std::mem::take(&mut self.clock);
         let merged = run_for(task.plan.user.who(), CpuWork::Parse, bytes, move || {
-            (merge(&mut queues, &origins, &mut named, &mut clock), queues, named, clock)
+            (merge(&mut queues, &origins, &operator_plan, &mut named, &mut clock), queues, named, clock)
         });
         let ((records, is_blocked), queues, named, clock) = merged.await;
         self.named = named;
@@ -226,12 +198,6 @@ impl RepartitionTask {
         for (batch, queue) in self.batches.values_mut().zip(queues) {
             let before = task.sources[batch.source].position.next;
             let next = batch.offset_of(queue.next);
-            if let Some(history) = &self.history {
-                let Source { topic, partition, counts, .. } = &mut task.sources[batch.source];
-                let merged = &batch.outputs[batch.index_of(before)..queue.next];
-                let locate = |output: &Output| (topic.name().clone(), partition.index(), output.offset);
-                history.count_doubtful(merged, &locate, &mut counts.findings);
-            }
             match task.settle(processors, batch, next).await {
                 // The other positions move too, so that the records before the failure are committed.
                 Err(halt @ Halt::Failed(_)) => failure = failure.and(Err(halt)),
@@ -242,7 +208,7 @@ impl RepartitionTask {
             }
             if batch.index_of(before) < queue.next {
                 self.clock.note_activity(batch.source, next, None);
-            } else if let Some(dropped) = batch.latest_time(before..next, queue.ahead_ms) {
+            } else if let Some(dropped) = batch.latest_time(before..next, queue.times) {
                 self.clock.note_activity(batch.source, next, Some(dropped));
             }
         }
@@ -254,18 +220,20 @@ impl RepartitionTask {
 impl Work for RepartitionTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.batches.clear();
-        self.copy_ends = None;
+        self.table_ends = None;
         self.clock = TaskClock::default();
         self.rounds = new_rounds(&self.operator_plan);
         self.round_wait = None;
         self.writer_check = WriterCheck::default();
         self.wall_clock = self.operator_plan.has_wall_clock().then(WallClock::new);
+        self.caught_up = self.operator_plan.counts_real_time().then(CaughtUpTime::new);
+        self.write_watch = WriteWatch::default();
         task.sources.iter().for_each(|source| source.progress.lock().behind_ms = None);
         self.named = vec![Vec::new(); self.layout.task_count as usize];
         let plan = task.plan.clone();
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Repartition).await?;
         task.refresh_sources().await?;
-        let mut topics: Vec<_> = self.sources(task).iter().map(|source| source.topic.clone()).collect();
+        let mut topics: Vec<_> = task.sources.iter().map(|source| source.topic.clone()).collect();
         topics.dedup_by_key(|topic| topic.id());
         for topic in topics {
             processors.begin_positions(&plan.definition, &topic, StartPosition::Earliest).await?;
@@ -275,13 +243,10 @@ impl Work for RepartitionTask {
         for source in 0..task.sources.len() {
             let partition = task.sources[source].partition.clone();
             let position = Position::find(&committed, &plan.definition, partition.topic_id(), partition.index());
-            let mut position = position.unwrap_or(Position::at(partition.log_start()));
-            if task.sources[source].is_copy {
-                position.next = position.next_copy.unwrap_or(position.next);
-            }
-            task.begin_at(source, position).await?;
+            task.begin_at(source, position.unwrap_or(Position::at(partition.log_start()))).await?;
         }
-        self.open_history(task, processors).await
+        self.replay_ends = task.sources.iter().map(|source| source.partition.last_stable_offset()).collect();
+        self.tell_lost_versions(task, processors).await
     }
 
     async fn run_iteration(&mut self, task: &mut Task, processors: &Processors) -> Result<Iteration, Halt> {
@@ -297,6 +262,7 @@ impl Work for RepartitionTask {
             return Ok(if self.clock.is_starting() { Iteration::Pause(HOLD_STEP) } else { Iteration::Done });
         }
         self.follow_wall_clock(task, processors).await?;
+        self.follow_real_time(task, processors).await?;
         if !task.sources.iter().any(Source::has_news) {
             return self.run_quiet_iteration(task, processors).await;
         }
@@ -324,16 +290,13 @@ impl Work for RepartitionTask {
             return Ok(Iteration::Done);
         }
         let Some(_permits) = task.permits(processors).await else { return Ok(Iteration::Done) };
-        if self.copy_ends.is_some() {
+        if self.table_ends.is_none() && self.is_table.contains(&true) {
             task.refresh_sources().await?;
-        } else if let Some(iteration) = self.fill(task, processors).await? {
+            self.table_ends = Some(task.sources.iter().map(|source| source.partition.last_stable_offset()).collect());
+        }
+        if let Some(iteration) = self.fill(task, processors).await? {
             return Ok(iteration);
         }
-        if let Some(iteration) = self.copy_table(task, processors).await? {
-            return Ok(iteration);
-        }
-        self.copy_ends = None;
-        self.note_versions(task);
         self.release_time(task, processors).await?;
         let is_blocked = self.write_earliest(task, processors).await?;
         let positions = task.sources.iter().map(|source| source.position.next);
@@ -342,9 +305,6 @@ impl Work for RepartitionTask {
     }
 
     async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
-        for (copy, source) in (self.source_count..).zip(&self.copied) {
-            task.sources[*source].position.next_copy = Some(task.sources[copy].position.next);
-        }
         task.commit_positions(processors, self.layout.groups).await
     }
 }

@@ -14,6 +14,7 @@ mod error_rule;
 mod migration_stop;
 mod plan;
 mod read_ahead;
+mod removals;
 mod rules_check;
 pub(crate) mod source;
 pub(crate) mod stage_rows;
@@ -92,7 +93,7 @@ pub(crate) enum Iteration {
 /// What all kinds of tasks have.
 pub(crate) struct Task {
     pub(crate) plan: Arc<Plan>,
-    /// The sources, with copies last. Only a repartition task has more than one.
+    /// The sources. Only a repartition task has more than one.
     pub(crate) sources: Vec<Source>,
     pub(crate) session: CommitSession,
     pace: CommitPace,
@@ -168,7 +169,7 @@ impl Task {
 
     /// Continues the counts that were committed with the positions. A task without state calls it before `begin_at`.
     pub(crate) fn continue_counts(&self, committed: &BTreeMap<TopicPartition, Committed>) {
-        for source in self.sources.iter().filter(|source| !source.is_copy) {
+        for source in &self.sources {
             let at = TopicPartition { topic: source.topic.id(), partition: source.partition.index() };
             source.progress.lock().continue_counts(committed_counts(committed, &self.plan.definition, at));
         }
@@ -193,7 +194,7 @@ impl Task {
     pub(super) async fn prepare_commit(&mut self, processors: &Processors, tag: Option<TopicId>) -> Result<(), Halt> {
         let engine = &processors.engine;
         let definition = &self.plan.definition;
-        let changed = self.sources.iter().filter(|source| source.has_changed() && !source.is_copy);
+        let changed = self.sources.iter().filter(|source| source.has_changed());
         let positions = changed
             .map(|source| {
                 source.position.to_commit(engine, definition, &source.partition, tag, Some(&source.total_counts()))

@@ -144,7 +144,7 @@ impl ViewTask {
     /// Fences the earlier tasks, and begins with a query whose first version has all rows.
     async fn open(&mut self) -> Result<Box<dyn ViewVersions>, Halt> {
         let Self { plan, processors, .. } = self;
-        let queries = processors.view_queries.wait_for(|queries| queries.as_ref().and_then(Weak::upgrade));
+        let queries = processors.queries.wait_for(|queries| queries.as_ref().and_then(Weak::upgrade));
         let queries = plan.until_stopped(queries).await.ok_or(Halt::Finished)?;
         std::mem::take(&mut self.session).abort(processors).await;
         self.session = CommitSession::open(processors, &plan.definition, TaskId::View).await?;

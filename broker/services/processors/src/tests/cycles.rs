@@ -29,6 +29,7 @@ pub(super) fn between(source: &str, sink: &str) -> Arc<ProcessorImage> {
         steps: Vec::new(),
         operator: None,
         sink,
+        keeps_null_keys: true,
         sink_format: None,
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::AtLeastOnce,

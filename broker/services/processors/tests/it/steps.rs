@@ -20,7 +20,7 @@ async fn each_step_reads_the_value_that_the_step_before_made() {
     caught_up(&engine).await;
     assert_eq!(out(&engine, "out", 0).await, [r#"{"n":2,"m":2}"#]);
     let task = counted(&engine, 3).await;
-    assert_eq!((task.steps_out, task.skipped), (vec![3, 2, 2, 1], 1));
+    assert_eq!((task.steps_out, task.skipped), (vec![3, 3, 3, 1], 0));
 }
 
 #[tokio::test]

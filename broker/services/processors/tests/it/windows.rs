@@ -231,6 +231,7 @@ fn windowed(shape: WindowShape, grace_ms: u64, emit: EmitSpec) -> OperatorSpec {
         emit,
         idle_ms: None,
         shared_time: false,
+        has_default_grace: false,
         state_bytes_max: None,
         late: None,
         sink_key: SinkKey::Window,

@@ -47,7 +47,7 @@ SELECT category, AVG(price) AS mean_price FROM sold GROUP BY category;
 CREATE TABLE q5 AS
 WITH counted AS (
   SELECT auction, WINDOWSTART AS start_ms, COUNT(*) AS bids
-  FROM bid WINDOW HOPPING (SIZE 10 SECONDS, ADVANCE BY 2 SECONDS)
+  FROM bid WINDOW HOPPING (SIZE 10 SECONDS, ADVANCE BY 2 SECONDS, GRACE PERIOD 0 SECONDS)
   GROUP BY auction EMIT FINAL
 )
 SELECT start_ms, auction, bids FROM counted
@@ -73,9 +73,11 @@ QUALIFY RANK() OVER (PARTITION BY start_ms ORDER BY price DESC) = 1;
 -- new persons who sell in the same window
 CREATE TABLE q8 AS
 WITH newcomers AS (
-  SELECT id, name, WINDOWSTART AS start_ms FROM person WINDOW TUMBLING (SIZE 10 SECONDS) GROUP BY id, name EMIT FINAL
+  SELECT id, name, WINDOWSTART AS start_ms FROM person WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 0 SECONDS)
+  GROUP BY id, name EMIT FINAL
 ), sellers AS (
-  SELECT seller, WINDOWSTART AS start_ms FROM auction WINDOW TUMBLING (SIZE 10 SECONDS) GROUP BY seller EMIT FINAL
+  SELECT seller, WINDOWSTART AS start_ms FROM auction WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 0 SECONDS)
+  GROUP BY seller EMIT FINAL
 )
 SELECT n.id, n.name, n.start_ms FROM newcomers n JOIN sellers s ON s.seller = n.id AND s.start_ms = n.start_ms;
 
@@ -95,7 +97,7 @@ FROM bid PARTITION BY 1, 2;
 -- the sessions of each bidder
 CREATE TABLE q11 AS
 SELECT bidder, COUNT(*) AS bids, WINDOWSTART AS start_ms, WINDOWEND AS end_ms
-FROM bid WINDOW SESSION (10 SECONDS) GROUP BY bidder EMIT FINAL;
+FROM bid WINDOW SESSION (10 SECONDS, GRACE PERIOD 0 SECONDS) GROUP BY bidder EMIT FINAL;
 
 -- the bids of each bidder, in 10 seconds of the clock
 CREATE TABLE q12 AS

@@ -1,4 +1,4 @@
-"""Which warning fits which cause of a difference. Only this file knows the codes of warnings."""
+"""Which warning may excuse which difference. Each cause is bad input, or a bound that the user has set."""
 
 from enum import Enum, auto
 
@@ -9,41 +9,30 @@ class Cause(Enum):
     # These two excuse nothing, because the oracle applies the documented NULLs and skips.
     BAD_RECORDS = auto()
     ADVICE = auto()
+    # The user has paused a query. After the pause, its result must be right.
     PAUSE = auto()
-    # Plain SQL has replaced a definition, and the user has not rebuilt its result yet.
-    REPLACEMENT = auto()
+    # The database has changed a column, and the query has stopped before it. Its rows must stay as they were.
     MIGRATION = auto()
+    # The producer's schema lacks a declared column.
     RENAMED_FIELD = auto()
+    # The user's retention has removed records that a paused query had not read.
     RETENTION = auto()
-    COMPACTION = auto()
-    # A stream looks up rows in a table for which the join does not wait, or which has rows of an earlier definition.
-    LAGGING_TABLE = auto()
-    REBUILT_TABLE = auto()
-    # An order-dependent aggregate reads a stream that several tasks write.
-    MIXED_ORDER = auto()
+    # The user has compacted a table before a join began to read it. A record whose version is gone is late.
+    LOST_VERSIONS = auto()
+    # A materialized view with AS OF needs versions that the user has compacted, so the broker refuses its refresh.
+    FAILED_REFRESH = auto()
     OTHER = auto()
 
 
 FITTING_CODES = {
-    Cause.BAD_RECORDS: {"late", "skipped", "failed", "dead-lettered", "module-failed", "null-value", "null-group"},
+    Cause.BAD_RECORDS: {"late", "skipped", "failed", "dead-lettered", "module-failed", "null-value"},
     Cause.ADVICE: {"advice", "processor-waiting"},
     Cause.PAUSE: {"writer-behind", "stale-view"},
-    Cause.REPLACEMENT: {
-        "mixed-definitions",
-        "missing-column",
-        "old-keys",
-        "source-changed",
-        "doubtful-query",
-        "stale-view",
-        "writer-behind",
-    },
-    Cause.MIGRATION: {"source-changed", "doubtful-query", "stale-view", "writer-behind"},
+    Cause.MIGRATION: {"source-changed", "stale-view", "writer-behind"},
     Cause.RENAMED_FIELD: {"renamed-field"},
     Cause.RETENTION: {"lost"},
-    Cause.COMPACTION: {"history-compacted", "tombstones-expired"},
-    Cause.LAGGING_TABLE: {"mirror-lookup", "doubtful-query"},
-    Cause.REBUILT_TABLE: {"rebuilt-lookup"},
-    Cause.MIXED_ORDER: {"out-of-order"},
+    Cause.LOST_VERSIONS: {"late"},
+    Cause.FAILED_REFRESH: {"stale-view"},
 }
 
 

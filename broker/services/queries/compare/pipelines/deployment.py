@@ -183,7 +183,7 @@ def rebuild_one(site: Site, project: Project, definition: Definition, outcome: O
         clauses = " ACCEPT REPEATS" * repeats + f" ACCEPT LOSS OF {listed}" * loss + f" ACCEPT ERRORS OF {listed}" * more_errors
         try:
             lines = site.sql(f"REBUILD {definition.name}{clauses}")
-            error = wait_for_rebuild(site, definition)
+            error = wait_for_rebuild(site, files.query_ids(definition)[0])
         except Refused as refusal:
             error = str(refusal)
         if error:
@@ -199,9 +199,9 @@ def rebuild_one(site: Site, project: Project, definition: Definition, outcome: O
     raise Failure("REBUILD fails, although the user has accepted everything", definition.name, errors[-1:])
 
 
-def wait_for_rebuild(site: Site, definition: Definition) -> str | None:
+def wait_for_rebuild(site: Site, query: str) -> str | None:
     """Returns why the rebuild has failed."""
-    path = f"processors/{files.query_ids(definition)[0]}"
+    path = f"processors/{query}"
     until(lambda: site.broker.http(path).get("rebuild", {"phase": "failed"})["phase"] == "failed")
     failed = site.broker.http(path).get("rebuild")
     return str(failed["message"]) if failed else None

@@ -4,7 +4,7 @@ import json
 
 from expressions import for_levada
 
-from pipelines.project import LOOKUPS, Definition, Node, Project, Source
+from pipelines.project import Definition, Node, Project, Source
 from pipelines.queries import POISON, Inputs, select
 
 ICEBERG_COLUMNS = {"k": "integer", "g": "string", "v": "integer"}
@@ -75,14 +75,13 @@ def statements(project: Project, node: Node) -> list[str]:
         columns = f"k INT{key}, g STRING, v {node.v_type}{', w INT' * node.has_w}{', ms BIGINT' * (not node.is_table)}"
         return [f"{head} ({columns})"]
     query = for_levada(select(project, node, Inputs())).replace(" WHERE TRUE AND ", " WHERE ").replace(" WHERE TRUE", "")
-    history = ["TABLE_HISTORY='1 DAY'"] * (node.is_stored() and looks_up(project, node))
     format = [f"VALUE_FORMAT='{node.format}'"] * (node.format != "JSON" and node.kind != "view")
     if node.kind != "insert":
         refresh = ["REFRESH='1 SECOND'"] * (node.kind == "refreshed")
-        return [f"{head}{properties(format + history + refresh)} AS {query}"]
+        return [f"{head}{properties(format + refresh)} AS {query}"]
     columns = ", ".join(f"{name} {'STRING' if name == 'g' else 'BIGINT'}" for name in project.shapes[node.name].columns())
     inserts = [
-        f"INSERT INTO {node.name}{properties([f'QUERY_ID={query_id!r}', *history])} {branch}"
+        f"INSERT INTO {node.name}{properties([f'QUERY_ID={query_id!r}'])} {branch}"
         for query_id, branch in zip(query_ids(node), query.split(" UNION ALL "))
     ]
     return [f"{head} ({columns}){properties(format)}", *inserts]
@@ -99,12 +98,6 @@ def keyword(project: Project, node: Node) -> str:
     if isinstance(node, Definition) and not node.is_stored():
         return "MATERIALIZED VIEW" if node.is_materialized() else "VIEW"
     return "TABLE" if project.shapes[node.name].is_table else "STREAM"
-
-
-def looks_up(project: Project, definition: Definition) -> bool:
-    """Whether it looks up rows in a table, itself or through plain views."""
-    views = [project.definitions[name] for name in definition.inputs() if not project.has_topic(name)]
-    return definition.form in LOOKUPS or any(looks_up(project, view) for view in views)
 
 
 def properties(items: list[str]) -> str:

@@ -31,9 +31,10 @@ DEEP_FIELDS = ["source", "source", "source", "other", "groups", "groups", "group
 
 
 class Generator:
-    def __init__(self, seed: int, has_database: bool) -> None:
+    def __init__(self, seed: int, has_database: bool, defers_rebuilds: bool) -> None:
         self.dice = Dice(f"pipeline {seed}")
         self.has_database = has_database
+        self.defers_rebuilds = defers_rebuilds
         self.expressions = Expressions(self.dice, [Column("a.k", "int"), Column("a.g", "text"), Column("a.v", "int")])
         self.forms: list[Form] = ["filter", "aggregate", *self.dice.some(FORMS, 2, 4)]
         self.has_functions = self.dice.chance(0.15)
@@ -124,11 +125,11 @@ class Generator:
             calls_script=self.has_functions and dice.chance(0.3),
             has_w=dice.chance(0.25),
             groups=dice.pick([("k",), ("k",), ("g",), ("k", "g")]),
-            keeps_null_groups=dice.chance(0.7),
             aggregate=self.expression("SUM(a.v)", lambda: self.expressions.aggregate("int")),
             takes_latest=dice.chance(0.8),
             window=dice.pick([*WINDOWS, SLIDING]),
             is_final=dice.chance(0.4),
+            states_grace=dice.chance(0.5),
             join=dice.pick(["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]),
             limit=dice.pick([1, 2]),
             format="AVRO" if dice.chance(0.12) else "JSON",
@@ -225,7 +226,7 @@ class Generator:
         if may_revert and can_change(new, old, route) and self.dice.chance(0.2):
             return [edit, *([self.write()] if self.dice.chance(0.5) else []), Revert()]
         self.project = new
-        if route == "SQL" and edit.name in new.definitions and self.dice.chance(0.35):
+        if route == "SQL" and edit.name in new.definitions and self.defers_rebuilds and self.dice.chance(0.35):
             return [replace(edit, rebuilds=False), *([self.write()] if self.dice.chance(0.5) else []), Rebuild(edit.name)]
         return [edit]
 

@@ -1,18 +1,18 @@
-"""Compares each reader with the oracle. A difference needs a warning that fits what has happened to the result."""
+"""Compares each reader with the oracle. Only a true notice about bad input or a stated bound excuses a difference."""
 
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import replace
 from itertools import combinations
 
-from rows import difference
+from rows import difference, normalize_row
 
 from broker import Row
 from pipelines.causes import Cause
 from pipelines.oracle import NOW, Oracle
 from pipelines.project import LOOKUPS, Definition
 from pipelines.readers import Copy, IcebergTable, LiveQuery, OneTimeQuery, Queue, Reader, Seen
-from pipelines.site import Failure, Site
+from pipelines.site import Failure, Site, failed_processors
 from pipelines.tally import Tally
 
 
@@ -25,7 +25,8 @@ class Judge:
         self.readers: dict[tuple[str, str], Reader] = {}
         # What has happened to each node since it was computed. Its dependents inherit that.
         self.events: defaultdict[str, set[Cause]] = defaultdict(set)
-        self.compacted: set[str] = set()
+        # The tick of the first compaction of each table.
+        self.compacted: dict[str, int] = {}
         self.outdated: set[str] = set()
         # What each reader had at its last check.
         self.last_rows: dict[tuple[str, str], list[Row]] = {}
@@ -71,11 +72,12 @@ class Judge:
             lines = ["the read has failed"] if seen.has_failed else self._compare(definition, reader, columns, rows)
             warned = seen if reader.gets_warnings or told is None else told
             is_damaged = self._must_keep_rows(definition) and difference(self.last_rows[reader.name, kind], rows)
-            if not lines or (self._is_excused(definition, warned) and not is_damaged):
+            if not lines or (self._is_excused(definition, warned, reader, columns, rows) and not is_damaged):
                 break
             waited_s = time.monotonic() - begun
             if waited_s > self.patience_s:
-                raise Failure(f"its {kind} is wrong without a fitting warning", reader.name, [f"columns {columns}", *lines, *seen.texts])
+                details = [f"columns {columns}", *lines, *seen.texts, *failed_processors(self.site.broker)]
+                raise Failure(f"its {kind} is wrong", reader.name, details)
             time.sleep(min(0.05 + waited_s / 2, 2))
         self.last_rows[reader.name, kind] = rows
         if self.oracle.rows(reader.name, columns, reader.since):
@@ -104,29 +106,44 @@ class Judge:
         """A persistent query whose columns a migration changes stops before it reads them. Its consumers would get no warning."""
         return definition.is_stored() and all(Cause.MIGRATION in self.events[name] for name in definition.inputs())
 
-    def _is_excused(self, definition: Definition, seen: Seen) -> bool:
+    def _is_excused(self, definition: Definition, seen: Seen, reader: Reader, columns: list[str], rows: list[Row]) -> bool:
         events = self._events_of(definition)
         if seen.has_failed:
-            # A view fails while its text names a column that is gone.
-            return bool(events & {Cause.REPLACEMENT, Cause.MIGRATION})
-        return bool((events | self._risks_of(definition)).intersection(cause for _, cause in seen.causes))
+            # A view fails while its text names a column that is gone, and AS OF fails if the history is gone.
+            return Cause.MIGRATION in events or (not definition.is_stored() and self.needs_lost_history(definition))
+        causes = {cause for _, cause in seen.causes}
+        if events & causes:
+            return True
+        if Cause.FAILED_REFRESH in causes and self.needs_lost_history(definition):
+            return True
+        if Cause.LOST_VERSIONS not in causes or not self._lacks_versions(definition):
+            return False
+        if definition.form not in LOOKUPS:
+            return True
+        # The join itself may lack rows, but never has one with another version.
+        expected = self.oracle.rows(reader.name, columns, reader.since)
+        return Counter(map(normalize_row, rows)) <= Counter(map(normalize_row, expected))
 
     def _events_of(self, definition: Definition) -> set[Cause]:
-        names = self.oracle.project.upstream(definition.name)
-        return {cause for name in names for cause in self.events[name]} | {Cause.REPLACEMENT for name in names if name in self.outdated}
+        return {cause for name in self.oracle.project.upstream(definition.name) for cause in self.events[name]}
 
-    def _risks_of(self, definition: Definition) -> set[Cause]:
-        """The causes that follow from the queries themselves."""
+    def _compacted_joins(self, definition: Definition) -> list[Definition]:
+        """The joins that it depends on, and whose table has lost versions."""
         project = self.oracle.project
-        risks = set()
-        for own in (project.definitions[name] for name in project.upstream(definition.name) if name in project.definitions):
-            tables = [project.by_name[name] for name in project.upstream(own.other)] if own.form in LOOKUPS else []
-            if any(table.name in self.compacted for table in tables):
-                risks.add(Cause.COMPACTION)
-            if any(table.format == "mirror" or (isinstance(table, Definition) and table.kind == "refreshed") for table in tables):
-                risks.add(Cause.LAGGING_TABLE)
-            if len(tables) > 1:
-                risks.add(Cause.REBUILT_TABLE)
-            if own.form == "ordered aggregate" and own.source in project.definitions:
-                risks.add(Cause.MIXED_ORDER)
-        return risks
+        joins = [project.definitions[name] for name in project.upstream(definition.name) if name in project.definitions]
+        return [join for join in joins if join.form in LOOKUPS and join.other in self.compacted]
+
+    def needs_lost_history(self, definition: Definition) -> bool:
+        """Whether it depends on a one-time query or a refresh that the broker must refuse."""
+        joins = [join for join in self._compacted_joins(definition) if join.form == "as of" and not join.is_stored()]
+        return any(join.is_materialized() or not definition.is_stored() for join in joins)
+
+    def _lacks_versions(self, definition: Definition) -> bool:
+        """Whether a persistent query began one of its joins after a compaction. A plain view runs in the query that reads it."""
+        project = self.oracle.project
+        for join in self._compacted_joins(definition):
+            runners = [join.name] if join.is_stored() else set(project.downstream([join.name])) & set(project.upstream(definition.name))
+            readings = [self.oracle.readings[name] for name in runners if name in self.oracle.readings]
+            if any(reading.history_since > self.compacted[join.other] for reading in readings):
+                return True
+        return False

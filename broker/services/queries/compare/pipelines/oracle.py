@@ -44,7 +44,7 @@ class Reading:
     """Since when a persistent query reads its sources. `since` is `NOW` for a query that sees only what is retained now."""
 
     since: int
-    # AS OF needs all versions of a table, except those that were gone when the user accepted a loss.
+    # From when it has the versions of a table. That decides what a rebuild loses, but a wrong version is never right.
     history_since: int = 0
     # When it has loaded the active version of its aggregator. Unlike `since`, that has no effect on what a rebuild loses.
     loaded: int = NOW
@@ -95,21 +95,30 @@ class Oracle:
 
     def rows(self, name: str, columns: list[str], since: int = NOW, readings: Mapping[str, Reading] | None = None) -> list[Row]:
         """The rows for a reader that began at `since`."""
-        relation = self._relation(name, Reading(since), readings or self.readings)
+        whole = {own: replace(reading, history_since=0) for own, reading in (readings or self.readings).items()}
+        return self._rows(name, columns, since, whole)
+
+    def _rows(self, name: str, columns: list[str], since: int, readings: Mapping[str, Reading]) -> list[Row]:
+        relation = self._relation(name, Reading(since), readings)
         return self._execute(f"SELECT {', '.join(columns)} FROM ({relation})")
 
-    def losers(self, rebuilt: Iterable[str]) -> set[str]:
+    def losers(self, rebuilt: Iterable[str], new: Project) -> set[str]:
         """The results among these whose rows would change, if the present definitions computed them again from the retained records."""
         old = {name: self.readings[name] for name in rebuilt if name in self.readings}
         kept = self.readings | {name: replace(reading, expiries=()) for name, reading in old.items()}
         now = self.next_tick()
-        fresh = self.readings | {name: replace(reading, since=now, history_since=now, expiries=()) for name, reading in old.items()}
+        # A result that no longer looks up rows does not miss their versions.
+        looking_up = new.downstream(name for name, definition in new.definitions.items() if definition.form in LOOKUPS)
+        fresh = self.readings | {
+            name: replace(reading, since=now, history_since=now if name in looking_up else reading.history_since, expiries=())
+            for name, reading in old.items()
+        }
         found = set()
         for name, reading in old.items():
             # A stream loses nothing that its retention has removed, unless an Iceberg table keeps it.
             expiries = () if "Iceberg table" in self.project.definitions[name].readers else reading.expiries
             columns = self.project.shapes[name].columns()
-            before, after = (self.rows(name, columns, NOW, all | {name: replace(all[name], expiries=expiries)}) for all in (kept, fresh))
+            before, after = (self._rows(name, columns, NOW, all | {name: replace(all[name], expiries=expiries)}) for all in (kept, fresh))
             if difference(before, after):
                 found.add(name)
         return found
@@ -128,12 +137,14 @@ class Oracle:
 
     def _query(self, definition: Definition, reader: Reading, readings: Mapping[str, Reading]) -> str:
         inputs = Inputs(*(self._relation(name, reader, readings) for name in definition.inputs()))
-        if definition.form in LOOKUPS and not self.project.shapes[definition.other].is_fixed:
-            versions = self._versions(definition.other, reader.history_since if definition.form == "as of" else reader.since)
+        # Only in a persistent query does a plain join look up the row of the record's time.
+        sees_history = definition.form == "as of" or (definition.form == "lookup" and reader.since != NOW)
+        if sees_history and not self.project.shapes[definition.other].is_fixed:
+            versions = self._versions(definition.other, reader.history_since)
             # A record that is older than the first row of its key gets that row, if the table had it when the join read the record.
             is_valid = f"a.ms < b.to_ms AND (a.ms >= b.ms OR b.is_first AND b.n <= GREATEST(a.n, {reader.since}))"
             inputs = replace(inputs, second=versions, is_valid_version=is_valid)
-        if definition.form == "window" and reader.since != NOW:
+        if definition.form == "window" and definition.has_grace() and reader.since != NOW:
             inputs = replace(inputs, is_in_time=f"(NOT a.is_late OR a.n IN ({', '.join(map(str, [0, *reader.counted_late]))}))")
         if definition.form == "script aggregator":
             # An aggregate that subtracts rows keeps its version. Any other gives each record the version that is active when it is read.

@@ -78,11 +78,12 @@ class Definition:
     calls_script: bool = False
     has_w: bool = False
     groups: tuple[str, ...] = ("k",)
-    keeps_null_groups: bool = True
     aggregate: str = "SUM(a.v)"
     takes_latest: bool = True
     window: str = "TUMBLING (SIZE 30 SECONDS"
     is_final: bool = False
+    # A final window always states one.
+    states_grace: bool = True
     join: str = "JOIN"
     limit: int = 1
     format: Format = "JSON"
@@ -97,6 +98,9 @@ class Definition:
     def is_stored(self) -> bool:
         """Whether it is a persistent query, which keeps what it has read."""
         return self.kind in ("stored", "insert")
+
+    def has_grace(self) -> bool:
+        return self.states_grace or self.is_final
 
     def is_materialized(self) -> bool:
         return self.kind in ("materialized", "refreshed")
@@ -199,7 +203,8 @@ class Project:
             return shape
         # A materialized view takes the key of a join from no table.
         key = () if definition.form in WITH_TWO_INPUTS else shape.key
-        return Shape(True, shape.has_w, key, shape.is_windowed, shape.is_fixed)
+        # With REFRESH, a row may be stored after the record that needs it.
+        return Shape(True, shape.has_w, key, shape.is_windowed, shape.is_fixed and definition.kind != "refreshed")
 
 
 def source_shape(source: Source) -> Shape:

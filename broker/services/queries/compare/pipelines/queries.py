@@ -120,17 +120,15 @@ class Select:
 
     def groups(self, columns: tuple[str, ...], aggregate: str, is_counted: str = "TRUE") -> str:
         definition = self.definition
-        # A persistent query skips a record whose group is NULL.
-        skips_nulls = definition.is_stored() and not definition.keeps_null_groups and "g" in columns
-        keys = {"k": "a.k", "g": "a.g" if skips_nulls else "COALESCE(a.g, 'none')"}
+        keys = {"k": "a.k", "g": "a.g"}
         k, g = (keys[column] if column in columns else f"MAX(a.{column})" for column in keys)
         shown = self.columns(k, g, aggregate, "COUNT(*)")
         groups = [keys[column] for column in columns]
-        where = f"{self.where}«¦ AND {is_counted}{' AND a.g IS NOT NULL' * skips_nulls}»"
+        where = f"{self.where}«¦ AND {is_counted}»"
         by = f" GROUP BY {', '.join(groups)}"
         if definition.form != "window":
             return f"{shown} FROM {self.a}{where}{by}"
-        levada = f"{self.a} WINDOW {definition.window}, {GRACE}){where}{by}"
+        levada = f"{self.a} WINDOW {definition.window}{f', {GRACE}' * definition.has_grace()}){where}{by}"
         rows = rows_with_windows(definition.window, f"(SELECT *, epoch_ms(ms) AS ts FROM {self.a}) a{where}", "a", "ts", groups)
         final = f" HAVING {is_no_echo('WINDOWSTART')}« EMIT FINAL¦»" * definition.is_final
         return f"{shown}, WINDOWSTART AS ws FROM «{levada}¦({rows}) a{by}, WINDOWSTART, WINDOWEND»{final}"

@@ -51,10 +51,10 @@ class Reader:
 class OneTimeQuery(Reader):
     gets_warnings = True
 
-    def read(self) -> Seen:
+    def read(self, columns: str = "*") -> Seen:
         seen = Seen()
         try:
-            for line in self.broker.sql_lines(f"SELECT * FROM {self.name}"):
+            for line in self.broker.sql_lines(f"SELECT {columns} FROM {self.name}"):
                 if line["type"] == "row":
                     seen.rows.append(line["row"])
                 elif line["type"] == "warning":

@@ -13,7 +13,7 @@ from pipelines.oracle import Oracle, Reading
 from pipelines.project import Project
 from pipelines.queries import PERIOD_MS
 from pipelines.readers import Queue
-from pipelines.site import Failure, Site
+from pipelines.site import Failure, Site, failed_processors
 from pipelines.steps import Age, Edit, Kill, Pause, Rebuild, Redrive, Remove, Revert, Scenario, Statement, Step, Write
 from pipelines.tally import Tally
 from pipelines.writers import Writers
@@ -79,9 +79,7 @@ class Run:
                 self.pause(step)
 
     def write(self, step: Write) -> None:
-        project = self.oracle.project
-        if self.writers.write_tables(step):
-            self.judge.settle([name for name, source in project.sources.items() if source.format == "mirror"])
+        self.writers.write_tables(step)
         self.writers.write_streams(step, 0)
         if step.kills_broker:
             self.site.kill_broker()
@@ -91,7 +89,8 @@ class Run:
 
     def release_stream_time(self) -> bool:
         """Waits until no task holds its stream time back, so that an old record is late. A query that has stopped would never do so."""
-        if self.paused or self.judge.outdated:
+        views = [own for own in self.oracle.project.definitions.values() if own.is_materialized()]
+        if self.paused or self.judge.outdated or any(map(self.judge.needs_lost_history, views)):
             return False
         self.judge.check_all()
         until(lambda: not any(line["row"]["lag"] for line in self.site.broker.sql_lines("SHOW QUERIES") if line["type"] == "row"))
@@ -115,13 +114,13 @@ class Run:
             # The first compaction of a tombstone starts its time.
             for _ in range(2):
                 self.site.broker.http(f"{path}/compact", {})
-            self.judge.compacted.add(step.name)
+            self.judge.compacted.setdefault(step.name, self.oracle.tick)
         else:
             until(lambda: all(own["log_start_offset"] == own["high_watermark"] for own in self.site.broker.http(path)["partitions"]))
         self.site.request("PATCH", f"v1/{path}", {"config": {name: config.get(name) for name in short}})
         self.oracle.age(step.name, step.expires_tombstones)
-        if self.paused:
-            self.judge.events[self.paused].add(Cause.COMPACTION if is_table else Cause.RETENTION)
+        if self.paused and not is_table:
+            self.judge.events[self.paused].add(Cause.RETENTION)
 
     def pause(self, step: Pause) -> None:
         queries = files.query_ids(self.oracle.project.definitions[step.name])
@@ -138,6 +137,19 @@ class Run:
             self.site.sql(f"RESUME {query}")
         self.paused = None
         self.judge.events[step.name].remove(Cause.PAUSE)
+        if any(isinstance(inner, Age) and inner.name in self.judge.compacted for inner in step.meanwhile):
+            self.rebuild_overtaken(step.name)
+
+    def rebuild_overtaken(self, name: str) -> None:
+        """A query stops if the user's compaction has removed records that it needs. The user then follows the advice in its error."""
+        project = self.oracle.project
+        for own in project.downstream([name]):
+            if project.definitions[own].is_stored():
+                self.judge.settle([own])
+                failures = failed_processors(self.site.broker)
+                if any(line.startswith(own) and "compaction" in line and "REBUILD" in line for line in failures):
+                    self.tally.covered["a query that compaction has overtaken"] += 1
+                    self.take(Rebuild(own))
 
     def change(self, new: Project, rebuilds: bool = True) -> None:
         old = self.oracle.project
@@ -173,14 +185,12 @@ class Run:
             oracle.factors = {0: new.aggregator_factor}
         oracle.factors[tick] = new.aggregator_factor
         oracle.project = new
-        lossy = new.downstream(outcome.accepted_losses)
         for name, definition in new.definitions.items():
             before = None if name in outcome.dropped else oracle.readings.get(name)
             if not definition.is_stored():
                 oracle.readings.pop(name, None)
             elif before is None or name in outcome.computed:
-                history_since = 0 if before is None else tick if name in lossy else before.history_since
-                oracle.readings[name] = Reading(tick, history_since, loaded=tick)
+                oracle.readings[name] = Reading(tick, history_since=tick, loaded=tick)
             elif definition.inputs() != old.definitions[name].inputs():
                 # The query never read the records that its new source had already lost.
                 oracle.readings[name] = replace(before, since=tick)
@@ -199,7 +209,7 @@ class Run:
     def judge_consents(self, new: Project, outcome: Outcome) -> None:
         project = self.oracle.project
         rebuilt = outcome.computed - outcome.dropped
-        losers = self.oracle.losers(rebuilt)
+        losers = self.oracle.losers(rebuilt, new)
         if unconfirmed := losers - set(project.downstream(outcome.accepted_losses)):
             raise Failure("a rebuild loses rows without a consent", min(unconfirmed), [])
         if outcome.accepted_losses & rebuilt:

@@ -1,4 +1,4 @@
-"""Gives each run of a scenario a new broker, and a new database if it has a mirror."""
+"""Gives each run of a scenario or a fleet a new broker, and a new database if it has a mirror."""
 
 import contextlib
 import os
@@ -14,6 +14,8 @@ from processes import Sandbox
 from servers import Installation, Postgres, server_folder
 
 from broker import Broker, Refused
+from pipelines.fleet.plan import Fleet
+from pipelines.fleet.run import FleetRun
 from pipelines.run import Run
 from pipelines.site import Failure, Site
 from pipelines.steps import Scenario
@@ -30,19 +32,21 @@ class Runner:
             self.duckdb.execute(f"LOAD {extension}")
 
     def run(self, scenario: Scenario, patience_s: float) -> tuple[Run, Failure | None]:
-        with self._data_folder() as data, self._database(scenario) as database, Sandbox(data.parent) as sandbox:
+        with self._database(scenario) as database, self._site(database) as site:
+            run = Run(site, scenario, self.duckdb, patience_s)
+            return run, failure_of(run)
+
+    def run_fleet(self, fleet: Fleet, patience_s: float) -> tuple[FleetRun, Failure | None]:
+        with self._site(None) as site:
+            run = FleetRun(site, fleet, patience_s)
+            return run, failure_of(run)
+
+    @contextlib.contextmanager
+    def _site(self, database: Postgres | None) -> Iterator[Site]:
+        with self._data_folder() as data, Sandbox(data.parent) as sandbox:
             options = [f"--data-dir={data}", "--maintenance-interval-ms=500"]
             options += [f"--mirror-allow={database.host}:{database.port}"] if database else []
-            run = Run(Site(Broker(sandbox, str(self.program), *options), sandbox.folder, database), scenario, self.duckdb, patience_s)
-            try:
-                run.run()
-            except Failure as failure:
-                return run, failure
-            except Refused as error:
-                return run, Failure(f"a valid statement gets {error.problem['code']}", "", [str(error)])
-            except urllib.error.HTTPError as error:
-                return run, Failure(f"a valid request gets {error.code}", "", [error.url, error.msg])
-            return run, None
+            yield Site(Broker(sandbox, str(self.program), *options), sandbox.folder, database)
 
     @contextlib.contextmanager
     def _data_folder(self) -> Iterator[Path]:
@@ -67,3 +71,15 @@ class Runner:
                 yield server
             finally:
                 server.stop("immediate")
+
+
+def failure_of(run: Run | FleetRun) -> Failure | None:
+    try:
+        run.run()
+    except Failure as failure:
+        return failure
+    except Refused as error:
+        return Failure(f"a valid statement gets {error.problem['code']}", "", [str(error)])
+    except urllib.error.HTTPError as error:
+        return Failure(f"a valid request gets {error.code}", "", [error.url, error.msg])
+    return None

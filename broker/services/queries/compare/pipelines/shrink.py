@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import fields, replace
 from typing import Any
 
+from pipelines.fleet.plan import Fleet
 from pipelines.project import Node
 from pipelines.steps import Edit, Pause, Scenario, Step, Write
 
@@ -19,6 +20,17 @@ def shrink(scenario: Scenario, name: str, fails: Callable[[Scenario], bool], att
             else:
                 position += 1
     return scenario
+
+
+def shrink_fleet(fleet: Fleet, name: str, fails: Callable[[Fleet], bool], attempts: int) -> None:
+    """Keeps only the query `name`, and then leaves out one event after the other."""
+    alone = replace(fleet, queries=tuple(query for query in fleet.queries if query.name == name))
+    if attempts and fails(alone):
+        fleet = alone
+    for left_out in fleet.events[: max(attempts - 1, 0)]:
+        smaller = replace(fleet, events=tuple(event for event in fleet.events if event != left_out))
+        if fails(smaller):
+            fleet = smaller
 
 
 def without_other_nodes(scenario: Scenario, name: str) -> Iterator[Scenario]:

@@ -57,6 +57,12 @@ class Site:
         if (ended := self.levada(*arguments)).returncode:
             raise Failure("a valid command fails", "", [ended.stderr.strip()])
 
-    def kill_broker(self) -> None:
-        self.note("kill -9, and start the broker again")
-        self.broker.kill_and_restart()
+    def kill_broker(self, downtime_s: float = 0) -> None:
+        self.note(f"kill -9, and start the broker again after {downtime_s} s")
+        self.broker.kill_for(downtime_s)
+
+
+def failed_processors(broker: Broker) -> list[str]:
+    """Why each one has failed, for a person."""
+    statuses = [broker.http(f"processors/{listed['name']}") for listed in broker.http("processors")["processors"]]
+    return [f"{status['name']} has failed: {status['failure']['reason']}" for status in statuses if status.get("failure")]

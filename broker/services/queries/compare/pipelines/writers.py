@@ -32,17 +32,15 @@ class Writers:
         self.letters: dict[tuple[str, int], Record] = {}
         self.with_bad_records: set[str] = set()
 
-    def write_tables(self, step: Write) -> bool:
-        """Begins the next period, and returns whether it has written something."""
+    def write_tables(self, step: Write) -> None:
+        """Begins the next period."""
         self.start_ms += PERIOD_MS
-        groups = self._by_source(step, is_table=True)
-        for source, items in groups:
+        for source, items in self._by_source(step, is_table=True):
             records = [self._record(source, item, number - TABLE_LEAD_MS) for number, item in enumerate(items)]
             if source.takes_statements():
                 self._insert(source, records)
             else:
                 self._produce(source, list(zip(items, records)))
-        return bool(groups)
 
     def write_streams(self, step: Write, delay_ms: int) -> None:
         for source, items in self._by_source(step, is_table=False):

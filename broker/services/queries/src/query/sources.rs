@@ -294,7 +294,7 @@ impl Sources {
                         subscription.read(part.reader.partition.index(), part.reader.next..part.end, size) =>
             {
                 part.reader.skip_to(next);
-                self.read += if source.role == InputRole::Copy { 0 } else { batch.record_count() as u64 };
+                self.read += batch.record_count() as u64;
                 return Ok(Some(batch));
             }
             PartKind::Partition(part) => {
@@ -309,9 +309,7 @@ impl Sources {
         if let Some((subscription, batch)) = source.subscription.as_ref().zip(batch.as_ref()) {
             subscription.note_read(&self.permissions.who, batch).await;
         }
-        if source.role != InputRole::Copy {
-            self.read += batch.as_ref().map_or(0, CallBatch::record_count) as u64;
-        }
+        self.read += batch.as_ref().map_or(0, CallBatch::record_count) as u64;
         if let Some((filter, batch)) = source.key_filter.as_ref().zip(batch.as_mut()) {
             filter.apply(&self.permissions.who, batch).await;
         }
@@ -325,8 +323,7 @@ impl Sources {
     }
 
     pub(super) fn lag(&self) -> u64 {
-        let parts = self.parts.iter().filter(|part| self.sources[part.source].role != InputRole::Copy);
-        let lags = parts.map(|SourcePart { source, kind }| match kind {
+        let lags = self.parts.iter().map(|SourcePart { source, kind }| match kind {
             PartKind::AwaitedScan | PartKind::Given(_) => 0,
             PartKind::Scan(scan) => scan.as_deref().map_or(0, TableScan::left) as u64,
             // The feed of the topic does not wake the query when it passes the later offsets.

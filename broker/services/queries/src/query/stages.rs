@@ -7,16 +7,13 @@ mod look_ups;
 mod widening;
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::Topic;
 use levada_extension::{CallBatch, CallSection, Moment};
 use levada_model::{Backoff, Offset, PartitionIndex, Timestamp, TopicName, Warning, limits};
-use levada_processors::{
-    CompiledDocument, HistoryRead, InputRole, MemoryRun, PageTimes, ReadSize, RunStep, SinkRecord,
-};
+use levada_processors::{CompiledDocument, InputRole, MemoryRun, ReadSize, RunStep, SinkRecord};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until};
 
@@ -63,9 +60,6 @@ pub(super) struct Stages {
     /// The inputs for a restart, kept if a source has an order or is read at a commit, or if a ticket reads several.
     inputs: Option<Box<Inputs>>,
     pub(super) source_warnings: SourceWarnings,
-    /// All topics that the query reads.
-    topics: Arc<[TopicName]>,
-    page_times: PageTimes,
     /// The warning for an aggregate over the updates of another aggregate.
     updates_warning: Option<Warning>,
     /// The number of parts that are inputs of their stages.
@@ -83,8 +77,6 @@ struct Stage {
     origins: Vec<Origin>,
     /// Whether it gives each change of a table, because a stream looks up the rows of earlier times.
     gives_history: bool,
-    /// What an earlier stage has given for the copies of a table in this round.
-    copies: VecDeque<CallBatch>,
 }
 
 enum Run {
@@ -96,10 +88,8 @@ enum Run {
 #[derive(Clone, Copy)]
 enum Origin {
     Stage(usize),
-    /// The copies of a table from this stage, which a join reads before all else.
-    CopiesOfStage(usize),
-    /// The records of the copies once more, for the merge by time.
-    Copies,
+    /// A table from this stage, which a join reads before all else.
+    TableOfStage(usize),
     Part(usize),
 }
 
@@ -125,18 +115,16 @@ impl Stages {
         for part in self.connected..self.sources.parts.len() {
             let Source { stage, role, topic, .. } = self.sources.source_of(part);
             if let Run::Document(run) = &mut self.stages[*stage].run {
-                run.add_input(topic.name(), *role, ahead_ms(topic));
+                run.add_input(topic.name(), *role);
             }
             self.stages[*stage].origins.push(Origin::Part(part));
         }
         self.connected = self.sources.parts.len();
-        self.page_times.follow(&self.service.engine.image(), self.topics.iter());
         for Stage { run, origins, .. } in &mut self.stages {
             let Run::Document(run) = run else { continue };
-            run.limit_page_times(&self.page_times);
             run.note_writers(self.sources.clock.waited(), self.held_bytes);
             run.begin_round(&|input| match origins[input] {
-                Origin::Stage(_) | Origin::CopiesOfStage(_) | Origin::Copies => true,
+                Origin::Stage(_) | Origin::TableOfStage(_) => true,
                 Origin::Part(part) => self.sources.parts[part].has_more(),
             });
         }
@@ -183,13 +171,8 @@ impl Stages {
                 RunStep::Gave(records) => break Some(records),
                 RunStep::Ended => break None,
                 RunStep::Needs { input, records } => match self.stages[stage].origins[input] {
-                    Origin::Stage(earlier) | Origin::CopiesOfStage(earlier) => {
+                    Origin::Stage(earlier) | Origin::TableOfStage(earlier) => {
                         (stage, waiting) = (earlier, Some((stage, input)))
-                    }
-                    Origin::Copies => {
-                        if let Stage { run: Run::Document(run), copies, .. } = &mut self.stages[stage] {
-                            run.push(input, copies.pop_front());
-                        }
                     }
                     Origin::Part(part) => {
                         let history_from = self.sources.history_position(part).map(|(_, from)| from);
@@ -219,14 +202,9 @@ impl Stages {
         let sink = self.stages[stage].sink.clone();
         let moment = self.service.engine.moment(None);
         let has_tombstones = self.is_push || self.stages[stage].gives_history;
-        let Stage { run, origins, copies, .. } = &mut self.stages[later];
-        match run {
+        match &mut self.stages[later].run {
             Run::Document(run) => {
-                let batch = records.map(|records| batch_of(sink, records, has_tombstones, moment));
-                if let Origin::CopiesOfStage(_) = origins[input] {
-                    copies.extend(batch.clone().filter(|batch| !batch.sections.is_empty()));
-                }
-                run.push(input, batch);
+                run.push(input, records.map(|records| batch_of(sink, records, has_tombstones, moment)));
             }
             Run::Once(run) => run.push(input, records),
         }
@@ -236,16 +214,11 @@ impl Stages {
     /// Tells the joins that need the history of a part that it was read from an offset on.
     fn note_history(&self, part: usize, from: Offset) {
         let Some((reader, _)) = self.sources.history_position(part) else { return };
-        let note = |stage: &Stage, read| {
-            if let Some(run) = stage.run.document() {
-                run.note_history(read, reader.topic.name(), &reader.partition, from);
-            }
-        };
+        let note =
+            |stage: &Stage| stage.run.document().iter().for_each(|run| run.note_history(&reader.partition, from));
         let Source { stage, role, .. } = self.sources.source_of(part);
-        match role {
-            InputRole::Copy => note(&self.stages[*stage], HistoryRead::Copy),
-            InputRole::Right => note(&self.stages[*stage], HistoryRead::Versions),
-            InputRole::All | InputRole::Left => (),
+        if *role == InputRole::Right {
+            note(&self.stages[*stage]);
         }
         // The stages that compute a table from this part, directly or not.
         let mut computing = Vec::new();
@@ -255,7 +228,7 @@ impl Stages {
         for (index, later) in self.stages.iter().enumerate().skip(*stage + 1) {
             for origin in &later.origins {
                 match origin {
-                    Origin::CopiesOfStage(earlier) if computing.contains(earlier) => note(later, HistoryRead::Derived),
+                    Origin::TableOfStage(earlier) if computing.contains(earlier) => note(later),
                     Origin::Stage(earlier) if later.gives_history && computing.contains(earlier) => {
                         computing.push(index)
                     }
@@ -263,6 +236,13 @@ impl Stages {
                 }
             }
         }
+    }
+
+    /// Closes the oldest windows of the largest stage that has stated no grace period. Returns whether there were any.
+    pub(super) fn close_oldest_windows(&self) -> bool {
+        let mut runs: Vec<_> = self.documents().collect();
+        runs.sort_by_cached_key(|run| run.memory_bytes());
+        runs.into_iter().rev().any(MemoryRun::close_oldest_windows)
     }
 
     /// When a round would do something without news.
@@ -311,11 +291,8 @@ impl Stages {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let copies = self.stages.iter().flat_map(|stage| &stage.copies).flat_map(|batch| &batch.sections);
         let runs = self.stages.iter().map(|stage| stage.run.memory_bytes());
-        self.sources.memory_bytes()
-            + self.look_ups.results_bytes
-            + runs.chain(copies.map(|section| section.records.len())).sum::<usize>()
+        self.sources.memory_bytes() + self.look_ups.results_bytes + runs.sum::<usize>()
     }
 
     /// What to do if the query needs too much memory.
@@ -397,9 +374,4 @@ fn batch_of(sink: TopicName, mut records: Vec<SinkRecord>, has_tombstones: bool,
     records.retain(|(.., record)| has_tombstones || record.value.is_some());
     let section = (!records.is_empty()).then(|| CallSection::at_offsets(sink, PartitionIndex(0), &records));
     CallBatch { moment, sections: section.into_iter().collect() }
-}
-
-/// How far an event time may be ahead of the stored timestamp, and still advance stream time.
-fn ahead_ms(topic: &Topic) -> i64 {
-    topic.state().config.timestamp_after_max_ms
 }

@@ -9,13 +9,9 @@ use levada_sql::plan::{Catalog as _, Column, CreatePlan, Declaration, IfExists, 
 use levada_sql::syntax::{closest, differs_only_by_case};
 use levada_threads::boxed;
 
-use super::{Attempt, query_of};
+use super::Attempt;
 use crate::sample::{check_source, readable_topic, sample_if_readable};
 use crate::schema_versions;
-
-const LATE_ROWS: &str = "so a record that arrives before the mirror has its row is joined with the older row or with \
-    none, and stays so: for the current rows, use LIVE or CREATE MATERIALIZED VIEW, or CREATE TABLE with FOR \
-    CURRENT ROWS after the joined table";
 
 impl Attempt<'_> {
     /// The warnings that are true if the plan is carried out.
@@ -157,33 +153,22 @@ impl Attempt<'_> {
     }
 }
 
-/// Warns of each table that a stream looks up, if it is mirrored, or if processors make it from a mirrored one.
-///
-/// Such a join waits for the processors that write its table, but not for a mirror. A wait would not make it right: the
-/// mirror's records have the times of their appends, so a changed row counts only for later records.
-pub(crate) fn mirrored_join_warnings(
-    plan: &Plan,
-    image: &Image,
-    is_mirrored: &dyn Fn(&TopicName) -> bool,
-) -> Vec<String> {
-    let tables = looked_up_topics(continuous_stages(plan)).into_iter().filter_map(|topic| TopicName::new(topic).ok());
-    tables
-        .filter(|table| !image.mirrored_origins(table, is_mirrored).is_empty())
-        .map(|table| format!("the rows of {table} come from a mirror, {LATE_ROWS}"))
-        .collect()
-}
-
-/// Returns the stages of a push query or a persistent query, but not of a materialized view, which is recomputed.
-fn continuous_stages(plan: &Plan) -> &[Stage] {
-    match plan {
-        Plan::Query(query) if query.is_push => &query.stages,
-        _ if let Some(query) = query_of(plan)
-            && query.view.is_none() =>
-        {
-            &query.stages
-        }
+/// Warns of each table that a push query looks up, if it is mirrored, or if processors make it from a mirrored one.
+pub(crate) fn mirrored_join_warnings(plan: &Plan, image: &Image) -> Vec<String> {
+    let stages = match plan {
+        Plan::Query(query) if query.is_push => &query.stages[..],
         _ => &[],
-    }
+    };
+    let tables = looked_up_topics(stages).into_iter().filter_map(|topic| TopicName::new(topic).ok());
+    tables
+        .filter(|table| !image.mirrored_origins(table, &|origin| image.mirror_of(origin).is_some()).is_empty())
+        .map(|table| {
+            format!(
+                "the rows of {table} come from a mirror, for which a push query does not wait, so a record that arrives \
+                 before the mirror has its row is joined with the older row or with none: use LIVE, or store the query"
+            )
+        })
+        .collect()
 }
 
 /// The stored topics that streams look up, directly or through earlier stages.

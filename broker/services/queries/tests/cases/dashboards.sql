@@ -62,7 +62,7 @@ SELECT label AS v FROM orders, UNNEST(tags) t LEFT JOIN labels l ON l.tag = t OR
   -- rows: [null,"Red","Red"]
 SELECT v FROM labels l JOIN orders o ON l.tag = o.tags[1] JOIN UNNEST(o.tags) v ON v <> l.tag; -- rows: ["big"]
 SELECT item->n * size AS v FROM carts, UNNEST(items) item, UNNEST(item->sizes) size; -- rows: [2,4,15]
-SELECT label AS v FROM carts, UNNEST(tags) t JOIN labels l ON l.tag = t; -- rows: ["Red"] -- warning: FOR CURRENT ROWS
+SELECT label AS v FROM carts, UNNEST(tags) t JOIN labels l ON l.tag = t; -- rows: ["Red"]
   -- stored: ["Red"]
 SELECT v FROM UNNEST(ARRAY[1, 2], ARRAY['a']) t (n, v); -- rows: ["a",null]
 SELECT v FROM UNNEST(?) v; -- params: [["a",1]] -- rows: ["a",1]

@@ -36,4 +36,4 @@ CREATE STREAM t WITH (KAFKA_TOPIC='x', TIMESTAMP='payload->after->micros'); -- e
 -- table: keyed
 -- record: {"schema":{"fields":[{"type":"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"},"field":"id"}]},"payload":{"id":"B88="}} {"n":1}
 CREATE TABLE keyed (id DECIMAL(9,2) PRIMARY KEY, n INT) WITH (KEY_FORMAT='JSON');
-SELECT n AS v FROM x JOIN keyed ON payload->after->price = id; -- rows: [1] -- warning: FOR CURRENT ROWS -- stored: [1]
+SELECT n AS v FROM x JOIN keyed ON payload->after->price = id; -- rows: [1] -- stored: [1]

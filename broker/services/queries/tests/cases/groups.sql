@@ -8,7 +8,7 @@ SELECT net, COUNT(*) AS n FROM quakes GROUP BY net ORDER BY net;
   -- rows: [{"net":"ak","n":1},{"net":"us","n":2},{"net":null,"n":1}]
 SELECT net, COUNT(*) AS n FROM quakes GROUP BY net ORDER BY net DESC;
   -- rows: [{"net":"us","n":2},{"net":"ak","n":1},{"net":null,"n":1}]
-SELECT COUNT(*) AS n, SUM(mag) AS s FROM quakes WHERE mag > 9; -- rows: [{"n":0,"s":null}] -- stored: []
+SELECT COUNT(*) AS n, SUM(mag) AS s FROM quakes WHERE mag > 9; -- rows: [{"n":0,"s":null}] -- stored: [{"n":0,"s":null}]
 SELECT COUNT(*) AS v FROM quakes WHERE mag > 9 HAVING COUNT(*) > 0; -- rows: []
 SELECT net AS v FROM quakes ORDER BY mag LIMIT 2; -- rows: ["us","ak"]
 SELECT mag AS v FROM quakes LIMIT 1; -- rows: [4.5]

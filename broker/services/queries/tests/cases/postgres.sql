@@ -84,7 +84,7 @@ SELECT s.id, COALESCE(JSON_AGG(i ORDER BY i.n DESC) FILTER (WHERE i.n > 0), '[]'
 FROM shops s LEFT JOIN items i ON i.shop = s.id GROUP BY s.id ORDER BY 1;
   -- rows: [[{"shop":1,"n":2,"price":null}, {"shop":1,"n":1,"price":2.5}], []]
 SELECT s.id, JSONB_AGG(i) AS v FROM shops s LEFT JOIN items i ON i.shop = s.id WHERE s.id = 2 GROUP BY s.id; -- rows: [[null]]
-SELECT JSON_AGG(id) AS v FROM shops WHERE id > 2; -- rows: [null] -- stored: []
+SELECT JSON_AGG(id) AS v FROM shops WHERE id > 2; -- rows: [null] -- stored: [null]
 SELECT id, JSON_BUILD_OBJECT('name', name, id, since, 'more', '[]'::json) AS v FROM shops ORDER BY id;
   -- rows: [{"name":"Fig","1":"2026-01-31","more":[]}, {"name":null,"2":null,"more":[]}]
 SELECT JSON_BUILD_OBJECT('a'); -- error: needs a value after each name

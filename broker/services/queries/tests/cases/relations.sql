@@ -12,13 +12,13 @@
 SELECT 1 + 1 AS v; -- rows: [2]
 SELECT id * 2 AS twice, twice + 1 AS v FROM s WHERE twice > 6; -- rows: [9] -- only: declared
 WITH j AS (SELECT * FROM s JOIN t ON s.g = t.g) SELECT id + m AS v FROM j WHERE t_g = 'a' ORDER BY v; -- rows: [2,3]
-  -- warning: FOR CURRENT ROWS -- only: declared
+  -- only: declared
 SELECT LAG(id) OVER w AS v FROM s WINDOW w AS (ORDER BY x DESC) QUALIFY ROW_NUMBER() OVER w = 1; -- rows: [null]
 SELECT id AS v FROM s WHERE id IN ((SELECT 1) UNION (SELECT ((SELECT 1) + 1))) ORDER BY v; -- rows: [1,2]
 SELECT id AS v FROM s ORDER BY x DESC NULLS FIRST, id LIMIT 2 OFFSET 1; -- rows: [1,4]
 SELECT DISTINCT x AS v FROM s ORDER BY v; -- rows: [1,3,null]
 SELECT COUNT(*) AS v FROM t WHERE m > 0; -- rows: [1]
-SELECT MAX(k) AS v FROM (SELECT COUNT(*) AS k FROM s WHERE id > 9); -- rows: [0] -- stored: []
+SELECT MAX(k) AS v FROM (SELECT COUNT(*) AS k FROM s WHERE id > 9); -- rows: [0] -- stored: [0]
 WITH a (v) AS (SELECT g FROM t) SELECT * FROM a UNION SELECT g FROM s ORDER BY v; -- rows: ["a","b","c",null]
 SELECT x AS v FROM s EXCEPT ALL SELECT 3 ORDER BY v; -- rows: [1,3,null]
 SELECT x AS v FROM s INTERSECT SELECT m FROM t ORDER BY v; -- rows: [1,null]

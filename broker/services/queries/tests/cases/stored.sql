@@ -11,7 +11,7 @@ CREATE TABLE c AS SELECT page FROM t GROUP BY page HAVING MAX(ROWTIME) < UNIX_TI
 CREATE STREAM d AS SELECT page FROM (SELECT page, NOW() - ROWTIME AS age FROM t) WHERE age < 6000;
   -- warning: never leave
 CREATE TABLE e AS SELECT page, NOW() AS seen FROM t GROUP BY page;
-SELECT COUNT(*) AS v FROM t WHERE ROWTIME > NOW() - INTERVAL '6' SECOND; -- rows: [0] -- stored: []
+SELECT COUNT(*) AS v FROM t WHERE ROWTIME > NOW() - INTERVAL '6' SECOND; -- rows: [0] -- stored: [0]
 CREATE TABLE f AS SELECT i FROM t ORDER BY i DESC LIMIT 500; -- warning: writes up to 500 records
 CREATE TABLE g AS SELECT i FROM (SELECT i, ROW_NUMBER() OVER (PARTITION BY page ORDER BY i DESC) AS place FROM t)
   WHERE place <= 3;

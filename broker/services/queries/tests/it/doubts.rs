@@ -9,7 +9,7 @@ use crate::support::{on_one_node, rows_of, warnings_of};
 use crate::tables::warnings;
 
 #[test]
-fn a_stored_aggregate_warns_only_while_a_row_of_its_table_has_no_group() {
+fn an_aggregate_of_0_4_0_warns_only_while_a_row_of_its_table_has_no_group() {
     on_one_node(async |node| {
         node.sql(
             "CREATE TABLE orders (id STRING PRIMARY KEY, customer STRING) WITH (PARTITIONS=2);
@@ -18,6 +18,7 @@ fn a_stored_aggregate_warns_only_while_a_row_of_its_table_has_no_group() {
                FROM paid p LEFT JOIN orders o ON p.order_id = o.id GROUP BY o.customer",
         )
         .await;
+        node.skip_null_group("worth").await;
         for (change, left_out) in [
             ("INSERT INTO paid VALUES ('p', 'o', 5), ('q', 'x', 1)", "2 records"),
             ("INSERT INTO paid VALUES ('q', 'x', 2)", "2 records"),

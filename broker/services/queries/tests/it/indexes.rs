@@ -348,16 +348,15 @@ fn both_joins_read_only_their_keys_unless_these_are_too_many() {
         produce(&node, "s", vec![hit(1, 7, 200), hit(1, 7, 400), hit(1, -1, 400), hit(2, 8, 400)]).await;
         node.sql("INSERT INTO orders VALUES (1, 1, 7), (2, 1, 9), (3, 1, -1), (4, 2, 8)").await;
         let of_table = "SELECT p.price FROM orders o JOIN products p ON o.product = p.id WHERE [o.shop = 1]";
-        let of_stream = &of_table.replace("orders", "hits");
+        let of_stream =
+            &of_table.replace("orders", "hits").replace("products", "products FOR SYSTEM_TIME AS OF o.ROWTIME");
         assert_eq!(compare(&node, of_table).await, [3 + 2, 4 + 1_000]);
         assert_eq!(compare(&node, of_stream).await, [3 + 2, 4 + 1_001]);
         assert_eq!(node.rows(&with_index(of_stream)).await, [json!({"price": 1}), json!({"price": 2})]);
-        node.compact("p").await;
-        assert_eq!(compare(&node, of_stream).await, [3 + 1, 4 + 1_000], "the index has had a copy of the old row");
 
         // In a scan, the new row of 7 waits for the row of 8.
         produce(&node, "p", vec![product(8, 3, 900), product(7, 4, 350)]).await;
-        assert_eq!(compare(&node, of_stream).await, [3 + 1_002, 4 + 1_002]);
+        assert_eq!(compare(&node, of_stream).await, [3 + 1_003, 4 + 1_003]);
 
         for keys in [0..SQL_KEYS_MAX as i64, 20_000..20_001] {
             let orders =

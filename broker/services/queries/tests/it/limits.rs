@@ -108,8 +108,7 @@ fn each_limit_of_a_text_or_a_value_ends_the_query() {
         (format!("SELECT {}n{} FROM s", "ABS(".repeat(65), ")".repeat(65)), "64"),
         (format!("SELECT a0.n FROM s a0{joins}"), "16"),
         (format!("SELECT {} FROM s", vec!["n + 1"; 1_001].join(", ")), "1000"),
-        ("SELECT COLLECT_LIST(n) FROM s".to_owned(), "1000"),
-        ("SELECT HISTOGRAM(ROWKEY) FROM s EMIT CHANGES".to_owned(), "1000"),
+        ("SELECT COLLECT_LIST(LPAD(ROWKEY, 2000, 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx')) FROM s".to_owned(), "a group"),
         ("SELECT TOPK(LPAD(ROWKEY, 2000, 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx'), 1000) FROM s".to_owned(), "1048576"),
         ("SELECT LPAD('', 2000000 + CAST(n AS INT), 'x') FROM s".to_owned(), "offset 0 of s"),
     ];

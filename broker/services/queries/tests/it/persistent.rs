@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod bad_data;
+mod event_time;
 mod examples;
 mod history;
 mod joins;

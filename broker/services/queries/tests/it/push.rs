@@ -299,7 +299,7 @@ fn a_stream_gets_the_row_that_was_valid_and_waits_for_the_writer_of_the_table() 
         node.write("s", &[("k", "{}", 50), ("k", "{}", 200), ("k", "{}", 300), ("k", "{}", 600)]).await;
         let sql = "SELECT t.v AS v FROM s LEFT JOIN t ON s.ROWKEY = t.ROWKEY";
         let wanted = [json!("A"), json!("A"), json!("B"), Value::Null].map(|v| json!({"v": v}));
-        assert_eq!(node.rows(sql).await, wanted);
+        assert_eq!(node.rows(&sql.replace(" ON ", " FOR SYSTEM_TIME AS OF s.ROWTIME ON ")).await, wanted);
         let pushed = node.sql(&format!("SET 'auto.offset.reset'='earliest'; {sql} EMIT CHANGES LIMIT 4")).await;
         assert_eq!(rows_of(&pushed), wanted);
 

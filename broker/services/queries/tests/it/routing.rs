@@ -125,7 +125,8 @@ fn routed_queries_with_state_get_the_lines_of_the_same_query_alone() {
     let queries = [
         "SELECT n FROM s WHERE shop = 1 EMIT CHANGES",
         "SELECT shop, SUM(n) AS total FROM s WHERE shop IN (1, 2) GROUP BY shop EMIT CHANGES",
-        "SELECT shop, COUNT(*) AS c FROM s WINDOW TUMBLING (SIZE 10 SECONDS) WHERE shop = 2 GROUP BY shop EMIT FINAL",
+        "SELECT shop, COUNT(*) AS c FROM s WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 0 SECONDS)
+         WHERE shop = 2 GROUP BY shop EMIT FINAL",
         "SELECT shop, COUNT(*) AS c FROM s WINDOW SESSION (5 SECONDS) WHERE shop = 0 GROUP BY shop EMIT CHANGES",
         "SELECT o.n, t.n AS m FROM (SELECT * FROM s WHERE shop = 1) o JOIN t ON o.item = t.id EMIT CHANGES",
         "SELECT id, n FROM t WHERE shop = 1 EMIT CHANGES",

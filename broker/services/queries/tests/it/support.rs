@@ -105,6 +105,17 @@ impl Node {
         assert!(self.processors.apply_statement(&me(), image.clone(), change).await.expect("it is valid"));
     }
 
+    /// Gives a stored query the rule of 0.4.0, which skips the group NULL.
+    pub(crate) async fn skip_null_group(&self, query: &str) {
+        let image = self.processors.engine().image();
+        let stages = image.stages(&levada_harness::processors::called(query)).into_iter().map(|stage| {
+            let spec = Arc::unwrap_or_clone(image.processors[&stage].spec.clone());
+            (stage, Arc::new(levada_processors::ProcessorSpec { keeps_null_keys: false, ..spec }))
+        });
+        let change = levada_processors::StatementChange { stages: stages.collect(), ..Default::default() };
+        assert!(self.processors.apply_statement(&me(), image.clone(), change).await.expect("it is valid"));
+    }
+
     /// Returns this node with a new query service that has this much memory.
     pub(crate) fn with_sql_memory(&self, bytes: u64) -> Self {
         Self { queries: QueryService::new(self.processors.clone(), bytes), ..self.clone() }

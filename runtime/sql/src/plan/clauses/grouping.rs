@@ -26,9 +26,6 @@ use crate::plan::relations::shape::Shape;
 use crate::syntax::{Expr, ExprKind, Window, WindowKind};
 use crate::types::Type;
 
-/// The time after its start for which a window without `GRACE PERIOD` accepts records, as in ksqlDB.
-const DEFAULT_OPEN_MS: u64 = 24 * 60 * 60 * 1000;
-
 /// The parts of a document that aggregate.
 pub(in crate::plan) struct Grouping {
     /// What the steps must compute.
@@ -43,8 +40,8 @@ pub(in crate::plan) struct Clauses {
     pub(in crate::plan) groups: Vec<Expr>,
     pub(in crate::plan) outputs: Outputs,
     pub(in crate::plan) having: Option<Expr>,
-    /// Whether NULL is a group.
-    pub(in crate::plan) keeps_null: bool,
+    /// Whether the key is one array, in which JSON values keep their types.
+    pub(in crate::plan) has_array_key: bool,
     pub(in crate::plan) subtracts: bool,
 }
 
@@ -63,7 +60,7 @@ impl Grouping {
         clauses.outputs.check_no_spread()?;
         let items = clauses.outputs.items();
         let mut lifter = Lifter { names, input: Outputs::default(), keys: Vec::new(), calls: Vec::new() };
-        lifter.add_keys(&clauses.groups, clauses.keeps_null)?;
+        lifter.add_keys(&clauses.groups, clauses.has_array_key)?;
         let key_count = lifter.input.named.len();
         clauses.values().try_for_each(|value| lifter.lift(value))?;
         let Lifter { mut input, calls, .. } = lifter;
@@ -171,9 +168,8 @@ impl Clauses {
 }
 
 impl Lifter<'_> {
-    /// Processors skip a row whose key is NULL. To keep such rows, the key is an array, which never is.
-    fn add_keys(&mut self, groups: &[Expr], keeps_null: bool) -> Result<(), SqlError> {
-        if !keeps_null {
+    fn add_keys(&mut self, groups: &[Expr], is_array: bool) -> Result<(), SqlError> {
+        if !is_array {
             for group in groups {
                 self.keys.push((group.to_string(), self.input.carry(group)?));
             }
@@ -249,12 +245,16 @@ impl Lifter<'_> {
     }
 }
 
-/// The window of a document. `is_final` is `EMIT FINAL`, whose rows would otherwise wait for a day.
-pub(in crate::plan) fn window(clause: &Window, is_final: bool) -> Result<ProcessorWindow, SqlError> {
-    let Window { kind, size_ms, advance_ms, .. } = *clause;
+/// The window of a document. If its rows wait until it closes, no default grace period suits all streams.
+pub(in crate::plan) fn window(clause: &Window, rows_wait: bool) -> Result<ProcessorWindow, SqlError> {
+    let Window { kind, size_ms, advance_ms, grace_ms, .. } = *clause;
     check_window(clause)?;
     let offset_ms = Some(clause.offset_ms).filter(|ms| *ms != 0);
-    let grace_ms = clause.grace_ms.unwrap_or(if is_final { 0 } else { DEFAULT_OPEN_MS.saturating_sub(size_ms) });
+    if rows_wait && grace_ms.is_none() {
+        let detail = "this window gives its row when it closes, so it must state how long it waits for late records: add \
+                      `, GRACE PERIOD 1 MINUTE` before its closing parenthesis";
+        return Err(SqlError::invalid(clause.span, detail));
+    }
     Ok(ProcessorWindow {
         tumbling: (kind == WindowKind::Tumbling).then_some(TumblingWindow { size_ms, grace_ms, offset_ms }),
         hopping: (kind == WindowKind::Hopping).then_some(HoppingWindow { size_ms, advance_ms, grace_ms, offset_ms }),

@@ -108,9 +108,6 @@ pub(in crate::plan) fn join(
             continue;
         }
         link.warn(names);
-        if let Some(table) = link.implied_versions().filter(|table| link.selects(*table, names)) {
-            names.planner.note_selected_table([&rows, &side][table]);
-        }
         rows = link.relation_with_calls([rows, side], reader.wish, names)?;
         (rows, waiting) = link.finish(rows, &needed(&chain.links[index + 1..], &used), names)?;
     }

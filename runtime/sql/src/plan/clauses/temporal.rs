@@ -1,16 +1,16 @@
-//! The words that say which rows of a table a join sees. A stream that is joined with a stored table gets the row of
-//! its record's time unless the table has `FOR CURRENT ROWS`. So `FOR SYSTEM_TIME AS OF` changes no plan, and is only
-//! checked against it.
+//! The words that say which rows of a table a join sees. A query that runs once joins the current rows, unless the
+//! table has `FOR SYSTEM_TIME AS OF`. In a query that continues, a stream gets the row of its record's time, unless the
+//! table has `FOR CURRENT ROWS`.
 
 use crate::error::SqlError;
 use crate::plan::catalog::{self, Catalog, Declaration};
 use crate::plan::expressions::names::Names;
-use crate::plan::planner::Planner;
+use crate::plan::planner::{Mode, Planner};
 use crate::plan::relations::relation::{Operation, Relation};
 use crate::syntax::{Expr, ExprKind, Join, Name, Query, SelectItem, Source, SourceInput};
 
 const RULE: &str = "FOR SYSTEM_TIME AS OF needs a stream that is joined with a stored table, on the table's key: write FROM stream s JOIN \
-                    table FOR SYSTEM_TIME AS OF s.time t ON …, or write FOR CURRENT ROWS instead";
+                    table FOR SYSTEM_TIME AS OF s.time t ON …, or remove the clause";
 
 pub(in crate::plan) fn reject_first(query: &Query) -> Result<(), SqlError> {
     match query.from.as_ref().and_then(|from| from.as_of.as_ref()) {
@@ -31,10 +31,22 @@ pub(in crate::plan) fn apply_current_rows(source: &Source, rows: &mut Relation) 
     Ok(())
 }
 
-/// Whether a bounded query reads a source as if it had `FOR CURRENT ROWS`. The records of a mirrored table have the
-/// times at which they were copied, so its history is not that of the database.
-pub(in crate::plan) fn implies_current_rows(source: &Source, declaration: &Declaration) -> bool {
-    declaration.is_mirrored() && source.as_of.is_none()
+/// Whether a stored source is read as if it had `FOR CURRENT ROWS`. Without a stream, no join looks up the versions of
+/// a table anyway.
+pub(in crate::plan) fn implies_current_rows(source: &Source, declaration: &Declaration, planner: &Planner<'_>) -> bool {
+    planner.mode == Mode::Bounded
+        && declaration.is_table()
+        && source.as_of.is_none()
+        && !planner.is_in_as_of.get()
+        && (declaration.is_mirrored() || planner.sources.borrow().iter().any(|source| !source.is_table))
+}
+
+/// Builds the rows of a source. The tables in an inner query with `FOR SYSTEM_TIME AS OF` keep their versions.
+pub(in crate::plan) fn build_source<T>(source: &Source, planner: &Planner<'_>, build: impl FnOnce() -> T) -> T {
+    let before = planner.is_in_as_of.replace(planner.is_in_as_of.get() || source.as_of.is_some());
+    let rows = build();
+    planner.is_in_as_of.set(before);
+    rows
 }
 
 /// Checks the time of a join that has `FOR SYSTEM_TIME AS OF`, and notes the join for [`check_joins`].

@@ -19,7 +19,7 @@ pub fn clock_warning(statement: &str, catalog: &dyn Catalog) -> Option<String> {
     let statement = Expansion::new(catalog).statement(statement).ok()?;
     // The values of `?` are only in the documents.
     let params = vec![RawValue::NULL.to_owned(); statement.parameters];
-    let settings = Settings { params: &params, ..Settings::default() };
+    let settings = Settings { params: &params, is_stored: true, ..Settings::default() };
     let planner = Planner::new(catalog, &settings, Mode::Persistent);
     // If a source has changed since, the notes still have what came before the error.
     drop(planner.resolve(&Arc::new(statement.query()?.clone())));

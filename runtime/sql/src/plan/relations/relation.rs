@@ -63,7 +63,7 @@ pub(in crate::plan) enum Operation {
     /// Adds a column for each call.
     Over {
         calls: Vec<(String, Expr)>,
-        grace_ms: u64,
+        grace_ms: Option<u64>,
     },
     Sort(OnceSort),
 }
@@ -105,8 +105,6 @@ pub(in crate::plan) struct Join {
     pub(in crate::plan) within_ms: Option<(u64, u64)>,
     pub(in crate::plan) grace_ms: Option<u64>,
     pub(in crate::plan) keeps_left_time: bool,
-    /// Whether the text has `FOR SYSTEM_TIME AS OF`.
-    pub(in crate::plan) has_as_of: bool,
 }
 
 impl Relation {

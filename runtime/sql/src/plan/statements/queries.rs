@@ -187,7 +187,12 @@ pub(in crate::plan) fn persistent(
 fn apply(properties: Properties<'_>, idle_ms: Option<u64>, stages: &mut [Stage]) -> Result<(), SqlError> {
     let [idle, shared, late, history] =
         ["IDLE", "SHARED_TIME", "LATE_TOPIC", "TABLE_HISTORY"].map(|name| properties.get(name));
-    if let Some(property) = idle.or(shared).or(late)
+    if let Some(property) = late
+        && !stages.iter().any(|stage| has_late_records(&stage.document))
+    {
+        return Err(properties::invalid(property, "it needs WINDOW, OVER, or a join with a stream"));
+    }
+    if let Some(property) = idle.or(shared)
         && !stages.iter().any(|stage| closes_by_time(&stage.document))
     {
         return Err(properties::invalid(property, "it needs WINDOW, OVER, or a join of two streams"));
@@ -199,13 +204,16 @@ fn apply(properties: Properties<'_>, idle_ms: Option<u64>, stages: &mut [Stage])
     }
     let idle_ms = properties.duration_ms("IDLE")?.or(idle_ms);
     let history_ms = history.map(Property::duration_ms).transpose()?;
+    let shared_time = shared.map(|_| properties.is_true("SHARED_TIME")).transpose()?;
     let late_topic = properties.topic("LATE_TOPIC")?;
     let on_error = properties.on_error()?;
     for document in stages.iter_mut().map(|stage| Arc::make_mut(&mut stage.document)) {
         document.on_error.clone_from(&on_error);
         if closes_by_time(document) {
             document.idle_ms = idle_ms;
-            document.shared_time = properties.is_true("SHARED_TIME")?;
+            document.shared_time = shared_time;
+        }
+        if has_late_records(document) {
             document.late = late_topic.clone().map(|topic| LateRecords { topic });
         }
         if let (Some(1), Some(join)) = (joined_tables(document), &mut document.join) {
@@ -223,6 +231,10 @@ fn joined_tables(document: &ProcessorDocument) -> Option<usize> {
 
 fn closes_by_time(document: &ProcessorDocument) -> bool {
     document.window.is_some() || document.over.is_some() || joined_tables(document) == Some(0)
+}
+
+fn has_late_records(document: &ProcessorDocument) -> bool {
+    closes_by_time(document) || joined_tables(document) == Some(1)
 }
 
 /// Compiles the stages as their tasks will. That finds formats that do not fit, and texts that have grown beyond a

@@ -6,7 +6,6 @@
 //! join with the bearer's rows (`partners`).
 
 mod check;
-mod current_rows;
 mod partners;
 
 use std::cmp::Reverse;
@@ -74,11 +73,9 @@ impl TicketValues {
         values
     }
 
-    /// Rewrites `result` so that each source tests the ticket's terms first. It stops as soon as it has [noted a
-    /// table](Planner::note_selected_table), because that outdates the tree.
+    /// Rewrites `result` so that each source tests the ticket's terms first.
     pub(in crate::plan) fn select_first(&self, result: &Relation, planner: &Planner<'_>) -> Result<Selected, SqlError> {
         let sources = planner.sources.borrow().clone();
-        let known_tables = planner.selected_tables.borrow().len();
         let mut derived = Vec::new();
         let mut lists = Vec::new();
         loop {
@@ -93,7 +90,7 @@ impl TicketValues {
             };
             let rows = selection.copy_to_sources(result.clone(), Vec::new());
             let Err(error) = selection.check(&rows) else { return Ok(Selected { rows, lists }) };
-            if !planner.derives_selectors || planner.selected_tables.borrow().len() > known_tables {
+            if !planner.derives_selectors {
                 return Err(error);
             }
             let next = selection.derive(&rows, &mut lists)?.ok_or(error)?;
@@ -221,7 +218,6 @@ impl Selection<'_> {
     }
 
     fn copy_to_inputs(&mut self, mut rows: Relation, terms: &[Expr]) -> Relation {
-        self.note_selected_tables(&rows, terms);
         let partners = Partners::of_join(&rows, terms);
         let mut of_inputs: Vec<_> =
             (0..rows.inputs.len()).map(|input| self.terms_of_input(&rows, input, terms)).collect();

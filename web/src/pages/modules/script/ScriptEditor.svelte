@@ -117,7 +117,7 @@
       timeUnit: timeField?.timeUnit,
       window: router.query('windows') ?? 'tumbling',
       sizeMs: Number(router.query('size') ?? fittingMs),
-      graceMs: Number(router.query('grace') ?? 0),
+      graceMs: router.query('grace') ? Number(router.query('grace')) : undefined,
     },
     group: group === NEW_GROUP ? '' : group,
     leaving: router.query('leaving') ?? '',

@@ -3,6 +3,7 @@
   import type { Schemas } from '../../../api/client';
   import { formatDuration } from '../../../format';
   import { href } from '../../../links';
+  import { describeDefaultGrace } from '../../processors/windows/time';
   import Choice, { type Option } from '../Choice.svelte';
   import InputSentence from '../InputSentence.svelte';
   import type { Usage } from '../inputs';
@@ -78,8 +79,8 @@
           and a grace period of <Choice
             name="grace"
             label="Grace"
-            value={grouping.graceMs}
-            options={[['0', '0 s'], ...DURATIONS]}
+            value={grouping.graceMs ?? ''}
+            options={[['', describeDefaultGrace(grouping.window)], ['0', '0 s'], ...DURATIONS]}
           />,
         {/if}
       {/if}

@@ -35,7 +35,7 @@
       ...row,
       windows: row.windows.map((value) => ({
         ...value,
-        open: !timing || value.end > streamTime - timing.closeAfter,
+        open: !timing || timing.waitsRealTime || value.end > streamTime - timing.closeAfter,
       })),
     })),
   );
@@ -62,7 +62,7 @@
   figures={[
     ['Records', formatCount(run.records_in)],
     ['Late', formatCount(run.late?.length ?? 0), run.late ? 'need a longer grace period' : ''],
-    ['Skipped', formatCount(run.skipped), run.skipped > 0 ? 'lack a group or time' : ''],
+    ['Skipped', formatCount(run.skipped), run.skipped > 0 ? 'lack a valid group or time' : ''],
   ]}
 />
 

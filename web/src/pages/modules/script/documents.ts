@@ -11,7 +11,8 @@ export interface Grouping {
   timeUnit?: 's' | 'ms';
   window: string;
   sizeMs: number;
-  graceMs: number;
+  /** Absent for the default grace period. */
+  graceMs?: number;
 }
 
 interface Parts {

@@ -1,10 +1,11 @@
 <!-- @component What the document computes for each group: an aggregate with its window, or a stateful module. -->
 <script lang="ts">
   import Field from '../../../components/Field.svelte';
+  import { describeDefaultGrace } from '../windows/time';
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
   import GroupFields from './GroupFields.svelte';
-  import { DURATION, FLAG, inObject, REQUIRED_TEXT, TEXT, VALUE } from './codecs';
+  import { DURATION, flagWithDefault, inObject, REQUIRED_TEXT, TEXT, VALUE } from './codecs';
   import type { Draft } from './draft.svelte';
 
   let { draft, lateHint }: { draft: Draft; lateHint?: string } = $props();
@@ -34,11 +35,16 @@
     };
 
   const WITH_OFFSET = ['tumbling', 'hopping'];
+  const OWN_TIME = { false: 'one for each task' };
+  const SHARED_TIME = { true: 'one for all tasks' };
 
   const aggregate = $derived(
     draft.get('/stateful') ? 'stateful' : (draft.names('/aggregate').find((name) => name !== 'config') ?? ''),
   );
   const window = $derived(draft.names('/window')[0] ?? '');
+  /** Final rows wait for their window to close. They need a grace period, and share stream time by default. */
+  const isFinal = $derived(draft.string('/emit') === 'final');
+  const lacksGrace = $derived(isFinal && (draft.get(`/window/${window}/grace_ms`) ?? 'null') === 'null');
 
   function setAggregate(kind: string) {
     if (!kind || kind === 'stateful' || aggregate === 'stateful') setWindow('');
@@ -140,8 +146,11 @@
         pointer="/window/{window}/grace_ms"
         label="Grace"
         codec={DURATION}
-        placeholder="0 s"
-        hint="How late a record may be"
+        placeholder={isFinal ? 'Required' : 'Default'}
+        hint={isFinal
+          ? 'How long a final row waits for late records'
+          : `How late a record may be. If empty, a window stays open for ${describeDefaultGrace(window)}.`}
+        error={lacksGrace ? 'A final row waits for late records. State how long, such as 1 min.' : undefined}
       />
       {#if WITH_OFFSET.includes(window)}<DraftField
           {draft}
@@ -161,8 +170,8 @@
         {draft}
         pointer="/shared_time"
         label="Stream time"
-        codec={FLAG}
-        options={{ false: 'one for each task', true: 'one for all tasks' }}
+        codec={flagWithDefault(isFinal)}
+        options={isFinal ? { ...SHARED_TIME, ...OWN_TIME } : { ...OWN_TIME, ...SHARED_TIME }}
       />
       <DraftField
         {draft}

@@ -34,8 +34,12 @@ export const VALUE: Codec = {
 
 export const REQUIRED_VALUE: Codec = { ...VALUE, toJson: (text) => VALUE.toJson(text) ?? '""' };
 
-/** The codec for a choice between `false` and `true`. A definition omits a flag that is false. */
-export const FLAG: Codec = { toText: (json) => json, toJson: (text) => (text === 'true' ? text : undefined) };
+/** The codec for a choice between `false` and `true`. A definition omits a flag that has its default. */
+export function flagWithDefault(value: boolean): Codec {
+  return { toText: (json) => json, toJson: (text) => (text === String(!value) ? text : undefined) };
+}
+
+export const FLAG = flagWithDefault(false);
 
 /** The codec for milliseconds, written as "90 s", "1.5 h" or "-1 h". */
 export const DURATION: Codec = {

@@ -6,7 +6,7 @@
   import ValueView from '../../../components/ValueView.svelte';
   import { formatCount, plural } from '../../../format';
   import { href, recordHref } from '../../../links';
-  import { positionOf } from '../../../records/payload';
+  import { formatGroupKey, positionOf } from '../../../records/payload';
   import { Resource } from '../../../state/resource.svelte';
   import { explainWindow } from '../requests';
   import { stageThatWrites } from '../stages';
@@ -40,7 +40,7 @@
 <div class="sheet" role="region" aria-label="Explanation">
   <div>
     <div class="head">
-      <h2 class="num">{key}{document.window ? `, ${formatSpan(window)}` : ''}</h2>
+      <h2 class="num">{formatGroupKey(key)}{document.window ? `, ${formatSpan(window)}` : ''}</h2>
       {#if document.window}<span class={['tag', { on: open }]}>{open ? 'open' : 'closed'}</span>{/if}
     </div>
     <div class="value">

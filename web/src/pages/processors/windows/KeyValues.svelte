@@ -1,5 +1,7 @@
 <!-- @component The running values of a processor without windows. -->
 <script lang="ts">
+  import PayloadText from '../../../components/PayloadText.svelte';
+  import { NULL_KEY } from '../../../records/payload';
   import type { WindowValue } from './rows';
 
   let {
@@ -15,7 +17,9 @@
   {#each values as entry (entry.key)}
     <li>
       <button aria-current={entry === selected || undefined} onclick={() => onselect(entry)}>
-        <b class="clip">{entry.key}</b>
+        <b class="clip">
+          {#if entry.key === NULL_KEY}<PayloadText payload={entry.key} />{:else}{entry.key}{/if}
+        </b>
         <span class="level" style:width="{(100 * Math.abs(entry.level ?? 0)) / largest}%"></span>
         <code class="clip">{entry.value?.slice(0, 200)}</code>
       </button>

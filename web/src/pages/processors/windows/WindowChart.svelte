@@ -1,6 +1,7 @@
 <!-- @component Windows as basins, a row for each key, with late records below them and a line for stream time. -->
 <script lang="ts">
   import type { Snippet } from 'svelte';
+  import { formatGroupKey, NULL_KEY } from '../../../records/payload';
   import { router } from '../../../state/router.svelte';
   import Basin from './Basin.svelte';
   import { levelField, type KeyRow, type WindowValue } from './rows';
@@ -49,7 +50,7 @@
   );
   const newest = $derived(Math.max(...all.map(({ end }) => end)) + (timing.containsEnd ? timing.step : 0));
   const left = $derived(
-    Math.min(width / 4, 20 + CHARACTER * Math.max(2, ...rows.map(({ key }) => key.length))),
+    Math.min(width / 4, 20 + CHARACTER * Math.max(2, ...rows.map(({ key }) => formatGroupKey(key).length))),
   );
   const span = $derived(
     Math.max(
@@ -154,7 +155,7 @@
           <path class="a-line" d="M{xOf(streamTime)} 18V{bottom + 4}" />
           <text class="t-small now" x={xOf(streamTime)} y={bottom + 16} text-anchor="end">stream time</text>
         {/if}
-        {#if timing.closeAfter > 0 && closeTime > from && closeTime <= to}
+        {#if !timing.waitsRealTime && timing.closeAfter > 0 && closeTime > from && closeTime <= to}
           <path class="l-wait" stroke-dasharray="3 3" d="M{xOf(closeTime)} 18V{bottom + 4}" />
           <text
             class="t-small t-wait"
@@ -167,8 +168,9 @@
         {/if}
         {#each rows as { key, late }, row (key)}
           {const fits = $derived(Math.floor((left - 12) / CHARACTER))}
-          <text class="t-name" y={TOP + row * ROW + 17}>
-            <title>{key}</title>{key.length > fits ? `${key.slice(0, fits - 1)}…` : key}
+          {const name = $derived(formatGroupKey(key))}
+          <text class="t-name" font-style={key === NULL_KEY ? 'italic' : undefined} y={TOP + row * ROW + 17}>
+            <title>{name}</title>{name.length > fits ? `${name.slice(0, fits - 1)}…` : name}
           </text>
           <path
             class="late"
@@ -191,7 +193,7 @@
           onclick={() => onselect(window, false)}
         >
           <title>
-            {window.key}, {formatSpan(window)}, {window.open ? 'open' : 'closed'}: {window.value?.slice(
+            {formatGroupKey(window.key)}, {formatSpan(window)}, {window.open ? 'open' : 'closed'}: {window.value?.slice(
               0,
               200,
             )}

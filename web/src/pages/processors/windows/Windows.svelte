@@ -13,7 +13,7 @@
   import KeyValues from './KeyValues.svelte';
   import WindowChart from './WindowChart.svelte';
   import { windowReader } from './reader';
-  import { chooseWindow, isInState, rowsOf } from './rows';
+  import { chooseWindow, currentInSink, isInState, rowsOf } from './rows';
   import { timingOf } from './time';
 
   let { name, processor }: { name: string; processor: Processor } = $props();
@@ -31,11 +31,7 @@
   const partial = $derived(resource.value?.state.length === STATE_ENTRIES_MAX);
   const rows = $derived.by(() => {
     const { written = [], state = [], late = [] } = resource.value ?? {};
-    const closeTime = streamTime - (timing?.closeAfter ?? 0);
-    // A window that should be open but is not in the complete state is from before a reset.
-    const older = written.flatMap((window) =>
-      window.end <= closeTime ? window : partial ? { ...window, open: true } : [],
-    );
+    const older = currentInSink(written, state, { timing, streamTime, isPartial: partial });
     return rowsOf([...older, ...state], late).filter(({ key }) => key.startsWith(prefix ?? ''));
   });
   const shown = $derived(rows.slice(page * KEYS_PER_PAGE, (page + 1) * KEYS_PER_PAGE));

@@ -4,8 +4,9 @@
 import type { Schemas } from '../../../api/client';
 import { groupBy, sum } from '../../../collections';
 import { isNumber, readFields, textAt, unquote } from '../../../records/json';
-import { headersOf, type StoredRecord } from '../../../records/payload';
+import { headersOf, NULL_KEY, type StoredRecord } from '../../../records/payload';
 import type { StateEntry } from '../requests';
+import type { Timing } from './time';
 
 /** The value of one key in one window. Without windows, `start` and `end` are 0. */
 export interface WindowValue {
@@ -56,7 +57,7 @@ export function fromSink(row: StoredRecord, isSql = false): WindowValue | undefi
   const value = isSql ? row.value_text : fields.get('value');
   if (!Number.isSafeInteger(start) || !Number.isSafeInteger(end)) return undefined;
   return {
-    key: unquote(fields.get('key') ?? ''),
+    key: groupKeyOf(fields.get('key') ?? ''),
     start,
     end,
     value,
@@ -81,14 +82,35 @@ export function fromLate(record: StoredRecord, document: Partial<Schemas['Proces
     typeof timestamp === 'object' && (timestamp.unit ?? 'ms') === 'ms' && textAt(value, timestamp.json);
   // Only the broker reads dates and other units. It stores a late record with the time that it has read.
   const time = field && isNumber(field) ? Number(field) : record.timestamp;
-  if (typeof group_by !== 'object') return { key: record.key ?? '', time, record };
+  if (typeof group_by !== 'object') return { key: record.key ?? NULL_KEY, time, record };
   const json = group_by.json as string | string[];
   const source = group_by.of === 'key' ? (record.key ?? '') : value;
   const key =
     typeof json === 'string'
-      ? unquote(textAt(source, json) ?? '')
-      : `[${json.map((pointer) => textAt(source, pointer)).join(',')}]`;
+      ? groupKeyOf(textAt(source, json) ?? 'null')
+      : `[${json.map((pointer) => textAt(source, pointer) ?? 'null').join(',')}]`;
   return { key, time, record };
+}
+
+/**
+ * The windows of the sink that still count, each marked as open or closed. `isPartial` says that `state` has
+ * only some of the state's windows.
+ */
+export function currentInSink(
+  written: WindowValue[],
+  state: WindowValue[],
+  { timing, streamTime, isPartial }: { timing?: Timing; streamTime: number; isPartial: boolean },
+): WindowValue[] {
+  const closeTime = streamTime - (timing?.closeAfter ?? 0);
+  // A window that should be open but is not in the complete state is from before a reset.
+  if (!isPartial) return written.filter(({ end }) => end <= closeTime);
+  // Windows close in the order of their ends, so the oldest open window shows how far real time has come.
+  const openEnds = timing?.waitsRealTime ? state.filter(({ open }) => open).map(({ end }) => end) : [];
+  const oldestOpenEnd = Math.min(...openEnds);
+  return written.map((window) => ({
+    ...window,
+    open: window.end > closeTime || window.end >= oldestOpenEnd,
+  }));
 }
 
 /**
@@ -141,6 +163,10 @@ function withoutMerged(windows: WindowValue[]): WindowValue[] {
     if (window.end > (kept.at(-1)?.end ?? -Infinity)) kept.push(window);
   }
   return kept;
+}
+
+function groupKeyOf(json: string): string {
+  return json === 'null' ? NULL_KEY : unquote(json);
 }
 
 function levelOf(value: string): number | undefined {

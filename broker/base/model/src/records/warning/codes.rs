@@ -68,7 +68,7 @@ macro_rules! codes {
 
 codes! {
     // The first five codes also sum up the records of earlier definitions.
-    Late = "late", Missing, PastEvent, "Records arrived after their window had closed.";
+    Late = "late", Missing, PastEvent, "Records arrived after their window had closed, or after a join had discarded their version of a table's row.";
     Skipped = "skipped", Missing, RecordError, "Records were skipped because they lack something that the query needs, such as a timestamp or a key.";
     Failed = "failed", Missing, RecordError, "Records failed, and were skipped as `ON_ERROR` specifies.";
     Lost = "lost", Missing, PastEvent, "Retention or damage removed records before the query could read them.";
@@ -79,16 +79,15 @@ codes! {
     ModuleFailed = "module-failed", Missing, RecordError,
         "A module failed on some records in a one-time, push or live query.";
     NullValue = "null-value", Wrong, RecordError, "A column or an expression could not be computed, and is NULL.";
-    NullGroup = "null-group", Missing, RecordError, "Rows were skipped because a `GROUP BY` column is NULL.";
+    ListTooLong = "list-too-long", Wrong, RecordError,
+        "An aggregate such as `ARRAY_AGG` has exceeded its size limit, and is NULL. The other columns are complete.";
+    NullGroup = "null-group", Missing, RecordError,
+        "A query from before 0.5.0 skips the rows in which a `GROUP BY` column is NULL, until it is rebuilt.";
     RenamedField = "renamed-field", Wrong, RecordError,
         "A column is NULL in some records, because their schema appears to have renamed its field.";
     TombstonesSkipped = "tombstones-skipped", Advice, PastEvent, "A stream or an aggregate has ignored tombstones.";
     FieldMissing = "field-missing", Advice, PastEvent,
         "A processor's built-in step or aggregate cannot find its field. The name may be misspelled.";
-    HistoryCompacted = "history-compacted", Wrong, PastEvent,
-        "A stream-table join looked up past versions of rows that compaction may already have removed.";
-    TombstonesExpired = "tombstones-expired", Missing, PastEvent,
-        "A table's tombstones expired before the query read them, so the result may still contain deleted rows.";
     OutOfOrder = "out-of-order", Wrong, PastEvent,
         "An order-dependent aggregate received records out of order from a stream that several tasks write.";
     Unsorted = "unsorted", Advice, PastEvent, "A stateful module that asks for sorted input received records out of order.";
@@ -108,13 +107,12 @@ codes! {
         "A source was replaced, or a column that the query reads was removed or changed.";
     RebuiltLookup = "rebuilt-lookup", Wrong, PastEvent,
         "A stream-table join looked up rows in a table whose history was changed by a rebuild, replacement or migration.";
-    EarlierRelease = "earlier-release", Wrong, PastEvent, "An early release planned the query, and computed some expressions wrongly.";
-    MirrorLookup = "mirror-lookup", Wrong, PastEvent, "A stream-table join looked up rows in a mirrored table, so a record may have matched an older row or none.";
+    EarlierRelease = "earlier-release", Wrong, PastEvent, "An earlier release computed the result, and may have got some of its rows wrong.";
 
     DoubtfulQuery = "doubtful-query", Wrong, Definition,
         "The stored result can differ from the result of the same `SELECT` run as a one-time query.";
     UpdatesCounted = "updates-counted", Repeated, Definition,
-        "An aggregate counts each update from an upstream aggregate as a new record.";
+        "An aggregate from before 0.5.0 counts each update from an upstream aggregate as a new record.";
     MixedFormats = "mixed-formats", Advice, Definition,
         "A processor without `sink.format` has written some records with a schema and others as JSON to the same topic.";
     Advice = "advice", Advice, Definition,
@@ -171,6 +169,10 @@ impl Serialize for WarningCode {
 impl<'de> Deserialize<'de> for WarningCode {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
+        // 0.4.0 has stored these codes in the counts of its tasks.
+        if matches!(&*text, "history-compacted" | "tombstones-expired") {
+            return Ok(Self::EarlierRelease);
+        }
         Ok(Self::ALL.iter().copied().find(|code| code.as_str() == text).unwrap_or(Self::Unknown))
     }
 }

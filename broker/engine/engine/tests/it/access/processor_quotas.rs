@@ -28,7 +28,7 @@ fn state_fills_the_storage_quota_of_its_name_or_else_that_of_its_sink() {
             limit_storage(&node, "b_", Some(5_000)).await;
             let spec = parsed(&json!({
                 "sink": {"topic": sink},
-                "window": {"tumbling": {"size_ms": 86_400_000}},
+                "window": {"tumbling": {"size_ms": 86_400_000, "grace_ms": 0}},
                 "aggregate": {"count": {}},
                 "emit": "final",
             }));

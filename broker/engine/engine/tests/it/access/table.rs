@@ -30,7 +30,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "only the queries call it, and their tests have its permissions",
         "engine processors_max slices read_stored wait_for_writers find_stalled_writer apply_statement assess_rebuild start_rebuild cancel_rebuild \
-         set_view_queries accept_warnings",
+         set_queries accept_warnings",
     ),
     (
         "it adds to the result of a call that has checked the permission, and the tests of the program show what it hides",

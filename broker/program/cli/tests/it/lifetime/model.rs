@@ -213,6 +213,8 @@ impl Model {
                 let repriced =
                     source.kept.iter().map(|sale| Sale { price: self.price_at(sale.item, sale.id), ..*sale });
                 new.input = repriced.collect();
+                let lacks_prices = result.name == PRICED && self.compacted.contains(PRICES);
+                new.flaw = lacks_prices.then_some("a sale is late if compaction has removed its price");
             } else {
                 new = std::mem::take(self.relation(result.name));
             }

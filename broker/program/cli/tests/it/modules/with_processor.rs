@@ -95,7 +95,7 @@ fn a_failed_record_or_timer_is_named_and_the_exit_code_is_1() {
 fn an_aggregator_is_tested_with_windows_after_a_transform_from_another_file() {
     let document = json!({"sources": [{"topic": "quakes"}], "sink": {"topic": "counts", "key": "group"},
         "steps": [{"transform": {"module": "strong", "config": {"at_least": 5}}}],
-        "window": {"tumbling": {"size_ms": 1000}}, "aggregate": {"module": "count"}, "emit": "final"});
+        "window": {"tumbling": {"size_ms": 1000, "grace_ms": 0}}, "aggregate": {"module": "count"}, "emit": "final"});
     let (_dir, test) = test_of("record-count", document.to_string());
     let err = run(&mut test(&[]), QUAKES.as_bytes()).failed(2);
     assert!(err.contains("the modules count, strong; add --module NAME=FILE"), "{err}");

@@ -19,7 +19,7 @@ use crate::program::{COUNTS_UNKNOWN, Printed, Server, http_client, run};
 const CAUSES: [(&str, &str, &[&str]); 4] = [
     ("r_good", r#"{"k":"a","t":1767300000001}"#, &[]),
     ("r_late", r#"{"k":"a","t":1767200000000}"#, &["1 record late", "raise GRACE PERIOD"]),
-    ("r_skipped", r#"{"t":1767300000001}"#, &["1 record skipped", "COALESCE"]),
+    ("r_skipped", r#"{"k":"a"}"#, &["1 record skipped", "missing or NULL"]),
     ("r_dead", "secret", &["1 record failed", "dead letters", "not JSON"]),
 ];
 

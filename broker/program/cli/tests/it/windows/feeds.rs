@@ -94,9 +94,9 @@ async fn a_module_counts_earthquakes_that_come_out_of_order_in_hopping_windows_a
 async fn flights_have_departures_and_a_mean_delay_per_origin() {
     let feed = Feed::load("tests/data/flights.ndjson", "origin").await;
     let windows = [
-        ("tumbling", json!({ "size_ms": HOUR_MS })),
-        ("hopping", json!({ "size_ms": HOUR_MS, "advance_ms": HOUR_MS / 2 })),
-        ("session", json!({ "gap_ms": 2 * HOUR_MS })),
+        ("tumbling", json!({ "size_ms": HOUR_MS, "grace_ms": 0 })),
+        ("hopping", json!({ "size_ms": HOUR_MS, "advance_ms": HOUR_MS / 2, "grace_ms": 0 })),
+        ("session", json!({ "gap_ms": 2 * HOUR_MS, "grace_ms": 0 })),
     ];
     let aggregates = [("count", json!({})), ("avg", json!({ "json": "/delay_min" }))];
     let mut aggregates = aggregates.into_iter().cycle();

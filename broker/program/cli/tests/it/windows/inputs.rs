@@ -48,12 +48,12 @@ async fn each_spelling_of_a_time_gives_the_same_windows() {
     broker.aggregate("no-unit", 1, json!({ "timestamp": { "json": "/t/3" }, "group_by": { "json": [] } })).await;
     broker.wait_for_no_lag("no-unit").await;
     let described = broker.server.levada(&["processor", "describe", "no-unit"]).ok();
-    for part in ["3 records with a time at /t/3", r#"set "unit":"ns""#, "offset 0 of in partition 0"] {
+    for part in ["3 records failed", "the time at /t/3", r#"set "unit":"ns""#, "offset 0 of in partition 0"] {
         assert!(described.contains(part), "{part:?} is not in: {described}");
     }
     let document = broker.client.processor("no-unit").await.expect("it exists").document;
     let tried = broker.client.dry_run_processor("no-unit", document.get().to_owned()).await.expect("a result");
-    assert!(tried.warning.as_ref().is_some_and(|warning| described.contains(warning)), "{tried:?}");
+    assert!(tried.failed.len() == 3 && described.contains(&tried.failed[0].reason), "{tried:?}");
 }
 
 #[tokio::test]

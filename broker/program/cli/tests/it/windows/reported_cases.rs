@@ -36,8 +36,8 @@ async fn a_late_record_is_in_the_status_the_metrics_and_the_log() {
 async fn no_window_waits_for_a_silent_partition() {
     let broker = Broker::new(&[]);
     broker.topic("in", 2, json!({})).await;
-    let window = json!({ "tumbling": { "size_ms": 10_000 } });
-    broker.aggregate("p", 1, json!({ "window": window, "emit": "final", "idle_ms": 2000 })).await;
+    let window = json!({ "tumbling": { "size_ms": 10_000, "grace_ms": 0 } });
+    broker.aggregate("p", 1, json!({ "window": window, "emit": "final", "idle_ms": 2000, "shared_time": false })).await;
     // Key a belongs to partition 0, and key d to partition 1.
     broker.store("in", &at("a", &[1000, 11_000, 21_000])).await;
     assert_eq!(broker.rows("p", 3).await, ["a [0,10000)=1", "a [10000,20000)=1", "a [20000,30000)=1"]);
@@ -57,7 +57,9 @@ async fn a_window_that_is_open_at_kill_9_closes_once_by_records_of_another_key()
     let broker = Broker::of(Server::on(dir.path(), &[]));
     broker.topic("in", 1, json!({})).await;
     broker.store("in", &at("a", &[0, 4000, 8000])).await;
-    broker.aggregate("p", 1, json!({ "window": { "tumbling": { "size_ms": 10_000 } }, "emit": "final" })).await;
+    broker
+        .aggregate("p", 1, json!({ "window": { "tumbling": { "size_ms": 10_000, "grace_ms": 0 } }, "emit": "final" }))
+        .await;
     broker.wait_for_no_lag("p").await;
     drop(broker);
 
@@ -81,7 +83,7 @@ async fn a_dead_letter_is_the_original_record_and_a_rejected_one_stops_the_proce
     broker.store("in", &values.map(|value| NewRecord { value: NewRecord::text(value).value, ..record.clone() })).await;
     let document = json!({
         "steps": [{ "transform": { "module": "quake-region" } }, { "map": { "set": { "/checks/region": true } } }],
-        "window": { "tumbling": { "size_ms": 10 } },
+        "window": { "tumbling": { "size_ms": 10, "grace_ms": 0 } },
         "on_error": { "attempts": 3, "topic": "p.aside" },
     });
     broker.aggregate("p", 1, document).await;

@@ -41,7 +41,7 @@ async fn each_wrong_field_of_an_aggregation_has_its_pointer() {
         (json!({ "steps": [{ "map": { "set": { "/a".repeat(129): 1 } } }] }), "/steps/0/map/set"),
         (json!({ "steps": [{ "rekey": { "json": "id" } }] }), "/steps/0/rekey/json"),
         (json!({ "sink": { "topic": "in" } }), "/sink/topic"),
-        (json!({ "sink": { "topic": "back" } }), "/sink/topic"),
+        (json!({ "sink": { "topic": "back" }, "emit": "final" }), "/sink/topic"),
         (json!({ "late": { "topic": "none" } }), "/late/topic"),
         (json!({ "late": { "topic": "in" } }), "/late/topic"),
         (json!({ "late": { "topic": "out" } }), "/late/topic"),
@@ -55,15 +55,15 @@ async fn each_wrong_field_of_an_aggregation_has_its_pointer() {
 }
 
 #[tokio::test]
-async fn records_without_a_valid_time_or_a_group_are_skipped_and_move_no_time() {
+async fn records_without_a_valid_time_are_skipped_and_move_no_time() {
     let harness = start().await;
     let times = ["1", r#""500ms""#, "-1", "9007199254740992", "1e400", "null", "[]", "2"];
     produce(&harness, "in", &times.map(|time| format!(r#"k@900={{"g":"a","t":{time}}}"#)).join(" ")).await;
-    produce(&harness, "in", r#"k@900=words k@900={"t":500} k@900={"g":null,"t":500} k@900={"g":"a","t":3}"#).await;
+    produce(&harness, "in", r#"k@900=words k@900={"g":"a","t":3}"#).await;
     let more = json!({ "timestamp": { "json": "/t" }, "group_by": { "json": "/g" } });
     put(&harness, "p", &counting(more)).await.expect(201);
-    let task = task_at(&harness, "p", 12).await;
-    assert_eq!(["skipped", "stream_time", "dropped_late", "errors"].map(|name| task[name].clone()), [9, 3, 0, 0]);
+    let task = task_at(&harness, "p", 10).await;
+    assert_eq!(["skipped", "stream_time", "dropped_late", "errors"].map(|name| task[name].clone()), [6, 3, 0, 1]);
     assert_eq!(state(&harness, "").await, "a@0=3");
 }
 
@@ -71,9 +71,9 @@ async fn records_without_a_valid_time_or_a_group_are_skipped_and_move_no_time() 
 async fn a_time_far_in_the_future_makes_no_other_record_late() {
     let harness = start().await;
     produce(&harness, "in", "a@1=1 a@2=9000000000000000 a@3=3").await;
-    put(&harness, "p", &counting(json!({ "timestamp": { "json": "" } }))).await.expect(201);
-    assert_eq!(task_at(&harness, "p", 3).await["records_out"], 3);
-    assert_eq!(state(&harness, "").await, "a@0=2 a@9000000000000000=1");
+    put(&harness, "p", &counting(json!({ "timestamp": { "json": "", "unit": "ms" } }))).await.expect(201);
+    let task = task_at(&harness, "p", 3).await;
+    assert_eq!(["records_out", "dropped_late"].map(|name| task[name].clone()), [3, 0]);
 }
 
 #[tokio::test]

@@ -114,8 +114,8 @@ async fn a_comparison_at_the_limit_of_rows_has_no_false_differences() {
     let harness = start().await;
     // Each record changes 50 windows, whose rows have 2 MB together. Only the other document writes them all.
     produce(&harness, "in", &format!("{}@100 ", "k".repeat(20_000)).repeat(18)).await;
-    let other = counting(json!({ "window": { "hopping": { "size_ms": 50, "advance_ms": 1 } } }));
-    let more = json!({ "window": { "tumbling": { "size_ms": 50 } }, "compare_with": other });
+    let other = counting(json!({ "window": { "hopping": { "size_ms": 50, "advance_ms": 1, "grace_ms": 0 } } }));
+    let more = json!({ "window": { "tumbling": { "size_ms": 50, "grace_ms": 0 } }, "compare_with": other });
     let report = dry_run(&harness, &counting(more)).await;
     assert_eq!(json!([report["truncated"], report["records_in"], report["rows"]]), json!([true, 9, []]));
 }

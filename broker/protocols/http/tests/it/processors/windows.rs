@@ -14,7 +14,7 @@ use crate::harness::Harness;
 /// one.
 pub(crate) fn counting(more: Value) -> Value {
     let mut document = document("in", "out", json!([]));
-    document["window"] = json!({ "tumbling": { "size_ms": 10 } });
+    document["window"] = json!({ "tumbling": { "size_ms": 10, "grace_ms": 0 } });
     document["aggregate"] = json!({ "count": {} });
     let fields = document.as_object_mut().expect("an object");
     fields.extend(more.as_object().expect("an object").clone());
@@ -122,12 +122,12 @@ async fn steps_filter_rekey_and_map_and_each_has_a_count() {
         { "map": { "pick": ["/n"], "copy": { "/city": "/user/city" }, "set": { "/unit": null } } },
     ]);
     put(&harness, "p", &document("in", "out", steps)).await.expect(201);
-    assert_eq!(sink(&harness, 1, "/key").await, json!(["7"]));
-    assert_eq!(sink(&harness, 1, "/value").await, json!([{ "n": 2, "city": "Porto", "unit": null }]));
+    assert_eq!(sink(&harness, 2, "/key").await, json!([null, "7"]));
+    assert_eq!(sink(&harness, 2, "/value").await[1], json!({ "n": 2, "city": "Porto", "unit": null }));
     let processor = get_until(&harness, "/v1/processors/p", |processor| processor["tasks"][0]["records_in"] == 3).await;
     assert_eq!(
         (&processor["tasks"][0]["steps_out"], &processor["tasks"][0]["skipped"]),
-        (&json!([2, 1, 1]), &json!(1))
+        (&json!([2, 2, 2]), &json!(0))
     );
 }
 

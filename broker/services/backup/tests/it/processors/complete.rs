@@ -199,6 +199,7 @@ fn late_records_and_the_rows_of_an_iceberg_table_that_come_during_a_backup_are_n
             emit: EmitSpec::Final,
             idle_ms: None,
             shared_time: false,
+            has_default_grace: false,
             state_bytes_max: None,
             late: Some(name("late")),
             sink_key: SinkKey::Window,

@@ -20,6 +20,7 @@ async fn copy(node: &Node, source: &str, sink: &str) -> ProcessorName {
         steps: Vec::new(),
         operator: None,
         sink: name(sink),
+        keeps_null_keys: true,
         sink_format: None,
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::ExactlyOnce,

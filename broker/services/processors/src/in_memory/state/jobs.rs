@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, ModuleCallError, Moment};
-use levada_model::{Offset, PartitionIndex, Timestamp, limits};
+use levada_model::{Offset, PartitionIndex, Timestamp, WarningCode, limits};
 use levada_sql::Faults;
 use levada_streams::{Calls, Operator, Outcome, ProcessError, Search, StateEntry, StateQuery};
 use tokio::time::Instant;
@@ -46,7 +46,7 @@ impl State {
             groups.keep_counts(tally);
         }
         if !self.has_work() {
-            self.queues.merge(&mut self.merged);
+            self.queues.merge(&mut self.merged, self.times);
         }
         loop {
             // A backlog belongs to the record before it.
@@ -59,6 +59,11 @@ impl State {
             let calls = Calls { aggregator, moment, topic: &topic, partition };
             let used = self.merged.used;
             let outcome = self.next_outcome(calls, rows_max, tally)?;
+            if matches!(self.mode, RunMode::Bounded { .. })
+                && let Some(cause) = tally.counts.findings.cause_with(WarningCode::ListTooLong)
+            {
+                return Err(RunError::TooLarge(format!("a group {cause}")));
+            }
             self.add_results(used, &outcome, calls, tally, &mut results)?;
             // A dry run processes each output alone, so that each row names the record that caused it.
             if tally.trace.is_none() || !self.has_work() || began.elapsed() >= SLICE || results.1.len() >= rows_max {
@@ -122,24 +127,19 @@ impl State {
         let count = if with_backlog.is_some() { 0 } else { count.min(merged.outputs.len() - merged.used) };
         let outputs = &merged.outputs[merged.used..][..count];
         let is_held = self.holds_records();
-        let mut records = self.operator_plan.keyed(outputs, i64::MAX);
+        let mut records = self.operator_plan.keyed(outputs, self.times);
         for (record, (position, advances_to)) in records.iter_mut().zip(&merged.origins[merged.used..]) {
-            record.advances_to = *advances_to;
+            record.advances_to = record.advances_to.min(*advances_to);
             record.is_held = is_held;
             // A module that is no function of SQL may read where its record is stored.
             record.offset = if input == OperatorInput::Row { record.offset } else { position.offset };
-        }
-        if let RunMode::DryRun { present, .. } = self.mode {
-            self.operator_plan.limit_to_present(&mut records, present, false);
-        }
-        if let Some(now) = self.page_times_max {
-            self.operator_plan.limit_to_present(&mut records, now, true);
         }
         let task = with_backlog.unwrap_or_else(|| self.task_of(&outputs[0]));
         let operator = self.operators.entry(task).or_insert_with(|| match is_bounded {
             true => Box::new(Operator::bounded(self.operator_plan.options, self.merges)),
             false => Box::new(Operator::new(self.operator_plan.options, self.merges)),
         });
+        self.lost_versions.into_iter().for_each(|lost| operator.note_lost_versions(lost));
         operator.set_plan_rows_max(rows_max);
         operator.skip_exceptions(tally.trace.is_none());
         // A module that sets its timers by its own clock must see the time of the history.
@@ -172,13 +172,21 @@ impl State {
             tally.reject(position, Some(records[*index].group), None, &rejection)?;
         }
         operator.commit_in_memory();
-        if is_held && let Some(time) = records[..outcome.used].iter().map(|record| record.advances_to).max() {
+        let held = records[..outcome.used].iter().filter(|record| is_held || record.reaches > record.advances_to);
+        if let Some(time) = held.map(|record| record.reaches).max() {
             self.clock.note_held(time);
         }
         let locate = |output: &Output| tally.locate(merged.place_of(output.offset));
+        if let (RunMode::Bounded { .. }, Some(late)) = (self.mode, outcome.late.first()) {
+            return Err(RunError::LostHistory(format!(
+                "FOR SYSTEM_TIME AS OF needs the table's row of {}, but compaction or retention may have removed it: \
+                 leave out the earlier records, or remove the clause to join the current rows. To keep more history, \
+                 raise min.compaction.lag.ms of the table's topic",
+                outputs[late.index].timestamp.to_iso()
+            )));
+        }
         let mut counts = self.operator_plan.count_unused(outputs, &outcome, &locate);
         self.aggregator.count_faults(&outputs[..outcome.used], &tally.locate(merged.last), &locate, &mut counts);
-        self.history.count_doubtful(&outputs[..outcome.used], &locate, &mut counts.findings);
         if let Some(check) = self.order_check {
             check.count_reordered(overtaken(outputs, &outcome), calls.moment.time, locate, &mut counts.findings);
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_extension::{ModuleCallError, Moment, SectionWriter};
 use levada_model::{Offset, Timestamp};
-use levada_sql::{Faults, SqlAggregator};
-use levada_streams::{Calls, Outcome, Row};
+use levada_sql::SqlAggregator;
+use levada_streams::{Calls, ONE_GROUP, Outcome, Row};
 
 use super::{Results, State};
 use crate::in_memory::tally::{Cause, Subject, Tally};
@@ -14,14 +14,12 @@ use crate::in_memory::types::RunError;
 use crate::kinds::properties::FailingUnit;
 use crate::operator::OperatorPlan;
 use crate::operator::emitted::{complete_record, handled_inputs};
-use crate::steps::keys::ONE_GROUP;
 use crate::steps::outcome::Rejection;
 use crate::tasks::operator::output::describe_failed;
 
 impl State {
-    /// The row of an aggregate without `GROUP BY` that has had no record. The result of a module is NULL there.
+    /// The row of an aggregate without `GROUP BY` that has had no record.
     pub(super) fn empty_group(&self, moment: Moment) -> Outcome {
-        let sql = self.aggregator.sql().expect("only an SQL aggregate has one row");
         let row = Row {
             key: ONE_GROUP.into(),
             window: None,
@@ -29,7 +27,7 @@ impl State {
             value: None,
             accumulator: Bytes::new(),
         };
-        match sql.finish(&sql.new_state(), ONE_GROUP, None, &mut Faults::new(moment.time)) {
+        match self.aggregator.value_without_records(moment.time) {
             Ok(value) => Outcome { rows: vec![Row { value, ..row }], ..Outcome::default() },
             Err(error) => Outcome { failed: vec![(row, error)], ..Outcome::default() },
         }

@@ -1,7 +1,7 @@
 //! What the rounds of a run in memory do to its operator: they end a bounded one, and advance the stream time of the
 //! others. Not here: when a held time is released ([`StageClock`](levada_streams::StageClock)).
 
-use levada_model::Timestamp;
+use levada_model::{Offset, Timestamp};
 use levada_streams::{PendingRows, ReleasedTime};
 use tokio::time::Instant;
 
@@ -10,6 +10,29 @@ use crate::in_memory::types::RunMode;
 use crate::operator::idle_wait;
 
 impl State {
+    /// Begins a round. The query has caught up while it has waited for this one.
+    pub(in crate::in_memory) fn begin_round(&mut self, present: Timestamp, has_append_times: bool) {
+        let now = Instant::now();
+        let replay_end = Offset(if self.clock.is_history() { u64::MAX } else { 0 });
+        self.times = self.operator_plan.time_bounds(present, has_append_times, replay_end);
+        self.clock.begin_round(now);
+        if let Some(since) = &mut self.counted_until {
+            let time = now - std::mem::replace(since, now);
+            self.operators.values_mut().for_each(|operator| operator.pass_real_time(time));
+        }
+    }
+
+    /// Closes the oldest windows of a push query that has stated no grace period. Returns whether there were any.
+    pub(in crate::in_memory) fn close_oldest(&mut self) -> bool {
+        let has_default = self.operator_plan.spec.has_default_grace || self.operator_plan.counts_real_time();
+        let Some(operator) = self.operators.values_mut().next() else { return false };
+        let has_closed = self.mode == RunMode::Push && has_default && operator.close_oldest();
+        if has_closed {
+            operator.commit_in_memory();
+        }
+        has_closed
+    }
+
     /// Notes the rows that the stage before this one still has, if that stage mixes its results.
     pub(in crate::in_memory) fn follow_stage(&mut self, earlier: &Self) {
         if self.operator_plan.has_stream_time() && (earlier.clock.is_mixed() || earlier.operator_plan.waits_for_time())
@@ -67,6 +90,7 @@ impl State {
 
     fn end_round(&mut self, now: Timestamp) {
         let finishes = self.is_bounded();
+        self.counted_until.get_or_insert_with(Instant::now);
         if let Some(ReleasedTime { limit, is_last, .. }) = self.clock.end_round() {
             for operator in self.operators.values_mut() {
                 operator.release_time(limit);

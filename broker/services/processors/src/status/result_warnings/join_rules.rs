@@ -17,10 +17,9 @@ pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec, result: &TopicName
     Some(Warning::new(WarningCode::DoubtfulQuery, cause))
 }
 
-/// A mirror's rows have the times of their appends, so no wait would make this join right. When the mirror or a
-/// query is deleted, [`Flaw::MirrorLookUps`] continues the warning.
+/// The tasks of 0.4.0 do not wait for a mirror. After the upgrade, [`Flaw::MirrorLookUps`] continues the warning.
 fn doubt_about_mirror(image: &Image, spec: &ProcessorSpec, result: &TopicName) -> Option<&'static str> {
-    if image.mirrors.is_empty() || image.flaws_of(result).any(|flaw| *flaw == Flaw::MirrorLookUps) {
+    if image.nodes.is_upgraded() || image.flaws_of(result).any(|flaw| *flaw == Flaw::MirrorLookUps) {
         return None;
     }
     image.looks_up(spec, &|topic| image.mirror_of(topic).is_some()).then_some(Flaw::MIRROR_ADVICE)

@@ -29,7 +29,7 @@ pub fn migrated_rows_warning(image: &Image, spec: &ProcessorSpec) -> Option<Warn
         image.mirror_of(table).is_some() && image.history_start(table, PartitionIndex(0)) > Offset(0)
     };
     let cause = "a stream looks up rows in a mirrored table whose history begins at its last migration, so older records get \
-         the rows of that time: for the present rows, write FOR CURRENT ROWS after the table";
+         the rows of that time: for the present rows, remove FOR SYSTEM_TIME AS OF, or write FOR CURRENT ROWS after the table";
     spec.looked_up_topics().iter().any(is_migrated).then(|| Warning::new(WarningCode::RebuiltLookup, cause))
 }
 

@@ -32,6 +32,7 @@ struct Builder {
     chain: Option<RowChain>,
     /// The columns of the rows that the stages give.
     columns: Columns,
+    keeps_null_keys: bool,
 }
 
 impl Pipeline {
@@ -99,7 +100,7 @@ impl Pipeline {
 
     /// Builds the pipeline for an operator's results, which have these columns: the later steps and the sink's row.
     fn of_results(spec: &ProcessorSpec, columns: Columns, steps: &[ProcessorStep]) -> Result<Self, InvalidDocument> {
-        let builder = Builder { stages: Vec::new(), step_count: 0, scan: Scan::default(), chain: None, columns };
+        let builder = Builder { columns, ..Builder::new(spec, Scan::default()) };
         let mut builder = builder.add_steps(steps)?;
         if let Some(after) = &spec.sql.after {
             builder.end_pass();
@@ -120,6 +121,11 @@ impl Pipeline {
 }
 
 impl Builder {
+    fn new(spec: &ProcessorSpec, scan: Scan) -> Self {
+        let keeps_null_keys = spec.keeps_null_keys;
+        Self { stages: Vec::new(), step_count: 0, scan, chain: None, columns: Columns::open(), keeps_null_keys }
+    }
+
     /// Returns a builder, with all its steps, for each way in which a definition without a join reads a source.
     fn of_document(spec: &ProcessorSpec, topic: &TopicName) -> Result<Vec<Self>, InvalidDocument> {
         if spec.sql.inputs.is_empty() {
@@ -139,7 +145,7 @@ impl Builder {
         let mut builders = Vec::new();
         for input in spec.sql.inputs.iter().filter(|input| input.reader == reader && input.topic == *topic) {
             let own: ProcessorRow = read_part(&input.row)?;
-            let builder = Self::of_row(Scan::first(), &own).and_then(|builder| builder.add_steps(&input.steps));
+            let builder = Self::of_row(spec, Scan::first(), &own).and_then(|builder| builder.add_steps(&input.steps));
             let mut builder = builder.map_err(|error| error.at(&input.pointer()))?;
             let is_whole = encodes_rows(spec)?;
             match builder.chain.take_if(|_| is_whole) {
@@ -166,18 +172,20 @@ impl Builder {
         let begins_with_sql = matches!(spec.steps.first(), Some(ProcessorStep::Select(_) | ProcessorStep::Call { .. }));
         let kind = if is_table { RowKindWord::Table } else { RowKindWord::Stream };
         let builder = match &spec.sql.row {
-            Some(row) => Self::of_row(scan, &read_part(row)?)?,
-            None if is_table || begins_with_sql => Self::of_row(scan, &ProcessorRow { kind, ..Default::default() })?,
-            None => Self { stages: Vec::new(), step_count: 0, scan, chain: None, columns: Columns::open() },
+            Some(row) => Self::of_row(spec, scan, &read_part(row)?)?,
+            None if is_table || begins_with_sql => {
+                Self::of_row(spec, scan, &ProcessorRow { kind, ..Default::default() })?
+            }
+            None => Self::new(spec, scan),
         };
         builder.add_steps(&spec.steps)
     }
 
     /// `scan` only finds the time of a record, if a pointer names it.
-    fn of_row(scan: Scan, row: &ProcessorRow) -> Result<Self, InvalidDocument> {
+    fn of_row(spec: &ProcessorSpec, scan: Scan, row: &ProcessorRow) -> Result<Self, InvalidDocument> {
         let stages = if scan.is_empty() { Vec::new() } else { vec![Stage::Scan(scan)] };
         let chain = Some(RowChain::of_source(row).map_err(|error| InvalidDocument::from(error).at("/row"))?);
-        Ok(Self { stages, step_count: 0, scan: Scan::default(), chain, columns: Columns::open() })
+        Ok(Self { stages, chain, ..Self::new(spec, Scan::default()) })
     }
 
     fn add_steps(mut self, steps: &[ProcessorStep]) -> Result<Self, InvalidDocument> {
@@ -260,8 +268,8 @@ impl Builder {
         let Some(columns) = self.chain.as_ref().and_then(|chain| group_columns(group_by?, &chain.columns())) else {
             return self.end_with_pointers(operator, properties, group_by);
         };
-        let program =
-            self.take_chain().into_groups(&columns).map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
+        let program = self.take_chain().into_groups(&columns, self.keeps_null_keys);
+        let program = program.map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
         Ok(self.end_keyed(program, Keying::Group(properties.time_use)))
     }
 
@@ -290,6 +298,7 @@ impl Builder {
         if self.chain.is_some() {
             self.end_pass();
         }
+        self.scan.keeps_null_keys = self.keeps_null_keys;
         &mut self.scan
     }
 
@@ -326,11 +335,11 @@ fn branches(spec: &ProcessorSpec, topic: &TopicName) -> Result<Vec<Branch>, Inva
         }
         Grouping::Columns => end_each(spec, topic, |builder| builder.end_with_columns(operator, properties, group_by)),
         Grouping::ChangesOfGroups => end_each(spec, topic, |builder| {
-            let changes = Changes::new(group_by.map_or(&[], KeyPointers::as_slice))?;
+            let changes = Changes::new(group_by.map_or(&[], KeyPointers::as_slice), spec.keeps_null_keys)?;
             builder.end_with_changes(changes).map_err(|error| error.at("/aggregate/sql/subtract"))
         }),
         Grouping::Partitions(plan) => end_each(spec, topic, |mut builder| {
-            let program = builder.take_chain().into_partitions(plan.partition_names());
+            let program = builder.take_chain().into_groups(plan.partition_names(), true);
             let program = program.map_err(|error| InvalidDocument::from(error).at(operator.kind.field()))?;
             Ok(builder.end_keyed(program, Keying::Group(properties.time_use)))
         }),
@@ -371,7 +380,7 @@ fn side_branches(
     for (side, is_right, at) in [(&join.right, true, "/join/right"), (&join.left, false, "/join/left")] {
         let mut builders = Builder::of_inputs(spec, at, topic, &side.row)?;
         if side.inputs.is_empty() && side.topic == topic.as_str() {
-            builders.push(Builder::of_row(Scan::first(), &side.row).map_err(|error| error.at(at))?);
+            builders.push(Builder::of_row(spec, Scan::first(), &side.row).map_err(|error| error.at(at))?);
         }
         for builder in builders {
             let branch = side_branch(builder, spec, join, is_right);

@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 
 use super::{KeyFields, Scan};
 use crate::steps::findings::{WarningRule, excerpt};
+use crate::steps::keys::is_null;
 use crate::steps::outcome::{BatchOutcome, RecordFlaw, RecordFlawKind, Rejection};
 
 impl Scan {
@@ -38,9 +39,24 @@ impl Scan {
         });
     }
 
-    /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be
-    /// meant.
-    pub(super) fn note_unit(&self, record: &CallRecord<'_>, at: usize, doubt: TimeDoubt, judged: &mut BatchOutcome) {
+    /// Judges a time whose number is probably in another unit, and returns whether it is used. It is if the document
+    /// states the unit, because small times can be meant. Otherwise the record fails.
+    pub(super) fn judge_unit(
+        &self,
+        record: &CallRecord<'_>,
+        at: usize,
+        doubt: TimeDoubt,
+        judged: &mut BatchOutcome,
+    ) -> bool {
+        if let (None, TimeDoubt::Unit(unit)) = (self.time_unit, doubt) {
+            let reason = format!(
+                r#"the time at {} looks like {}, and not like milliseconds: set "unit":"{unit}" in timestamp"#,
+                self.pointers.get(at),
+                doubt.name()
+            );
+            judged.rejected.entry(record.offset).or_insert(Rejection::new(reason));
+            return false;
+        }
         let kind =
             if doubt == TimeDoubt::CompactDate { RecordFlawKind::CompactDate } else { RecordFlawKind::OtherUnit };
         judged.note(kind, record.offset, || {
@@ -56,6 +72,7 @@ impl Scan {
                 format!("with a time at {pointer} that is read as {unit}, but looks like {}: {remedy}", doubt.name());
             RecordFlaw::new(WarningCode::Misread, cause, describe_field(pointer, record.value))
         });
+        true
     }
 
     /// Notes a record that a filter drops because of the kind of its field, and not because of its value.
@@ -80,6 +97,28 @@ impl Scan {
 }
 
 impl KeyFields {
+    /// Notes a record whose new key has null. If that is so for all records, a pointer is probably misspelled.
+    pub(super) fn note_null(
+        &self,
+        step: Option<usize>,
+        record: &CallRecord<'_>,
+        key: Option<&[u8]>,
+        judged: &mut BatchOutcome,
+    ) {
+        judged.note(RecordFlawKind::NullKey(step), record.offset, || {
+            let document = if self.is_of_key { key } else { record.value };
+            let pointer = self.first_null(document).unwrap_or(&self.pointers[0]);
+            let cause =
+                format!("with null in their key, because {} finds a value at {pointer} in none", reader_of(step));
+            let flaw = RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, document));
+            RecordFlaw { rule: WarningRule::AllRead(step.unwrap_or(0)), ..flaw }
+        });
+    }
+
+    fn first_null(&self, document: Option<&[u8]>) -> Option<&JsonPointer> {
+        self.pointers.iter().find(|pointer| is_null(document.and_then(|document| pointer.find(document))))
+    }
+
     /// Skips a record for which a rekey with this index, or else the group, finds no key. `key` is its key so far.
     pub(super) fn skip(
         &self,
@@ -91,7 +130,7 @@ impl KeyFields {
         let document = if self.is_of_key { key } else { record.value };
         let is_tombstone = document.is_none() && !self.is_of_key;
         judged.skip(RecordFlawKind::NoKey { step, is_tombstone }, record.offset, || {
-            let reader = step.map_or("group_by".to_owned(), |step| format!("the rekey of step {step}"));
+            let reader = reader_of(step);
             let pointers: Vec<_> = self.pointers.iter().map(ToString::to_string).collect();
             let pointers = pointers.join(" and ");
             let part = if self.is_of_key { "key" } else { "value" };
@@ -100,9 +139,7 @@ impl KeyFields {
                 let remedy = r#"to keep deletes, take the key from their JSON key, with "of":"key""#;
                 return RecordFlaw::skipped(format!("{cause} of a tombstone: {remedy}"), "it has no value");
             }
-            let mut all = self.pointers.iter();
-            let missing = all
-                .find(|pointer| document.and_then(|document| pointer.find(document)).is_none_or(|json| json == "null"));
+            let missing = self.first_null(document);
             let detail = missing.zip(document).map(|(pointer, document)| describe_field(pointer, Some(document)));
             RecordFlaw::skipped(cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
         });
@@ -122,6 +159,17 @@ pub(super) fn note_unmapped(
     });
 }
 
+/// Notes a record that is in the group NULL, because it has no key.
+pub(super) fn note_no_key(record: &CallRecord<'_>, judged: &mut BatchOutcome) {
+    judged.note(RecordFlawKind::NullKey(None), record.offset, || {
+        let cause = r#"in the group null, because no record has a key: produce with a key, or add "group_by""#;
+        RecordFlaw {
+            rule: WarningRule::AllRead(0),
+            ..RecordFlaw::new(WarningCode::FieldMissing, cause, "it has no key")
+        }
+    });
+}
+
 /// Skips a record whose own key is no group key.
 pub(super) fn skip_group(record: &CallRecord<'_>, has_key: bool, judged: &mut BatchOutcome) {
     judged.skip(RecordFlawKind::NoGroup, record.offset, || {
@@ -135,6 +183,11 @@ pub(super) fn skip_range(record: &CallRecord<'_>, time: Timestamp, judged: &mut 
     judged.skip(RecordFlawKind::TimeRange, record.offset, || {
         RecordFlaw::skipped("skipped, because the time is before 1970 or too large", format!("it is {time} ms"))
     });
+}
+
+/// Names the rekey with this index, or else the group.
+fn reader_of(step: Option<usize>) -> String {
+    step.map_or("group_by".to_owned(), |step| format!("the rekey of step {step}"))
 }
 
 fn missing_field(record: &CallRecord<'_>, pointer: &JsonPointer, cause: String, rule: WarningRule) -> RecordFlaw {

@@ -1,15 +1,16 @@
-//! How the stream time of an operator task advances without records: by a release, after `idle_ms`, or with the wall
-//! clock. Behind a repartition task, the last two follow its time records.
+//! How the time of an operator task passes without records: by a release, after `idle_ms`, with the wall clock, and for
+//! the default grace period. Behind a repartition task, the last three follow its time records and notices.
 
 use std::time::Duration;
 
-use levada_model::Timestamp;
-use levada_streams::ReleasedTime;
+use levada_model::{Offset, Timestamp};
+use levada_streams::{ReleasedTime, TIME_MS_MAX};
 
 use super::OperatorTask;
 use crate::operator::idle_wait;
 use crate::registry::processors::Processors;
 use crate::state::stores::OperatorState;
+use crate::steps::outcome::TaskNotice;
 use crate::steps::repartitioned::is_time_record;
 use crate::task_error::Halt;
 use crate::tasks::task::source::{Batch, Source};
@@ -27,19 +28,53 @@ impl OperatorTask {
         let operator = &mut self.state().await.operator;
         operator.release_time(released.limit);
         if let Some(shared) = released.shared {
-            operator.share_time(shared, now);
+            operator.share_time(shared.min(now), now);
         }
         if released.is_last {
             operator.forget_held_time();
         }
     }
 
-    /// Comes before each iteration. With the wall clock, stream time jumps to the present if the task has read all
-    /// stored records.
-    pub(super) async fn follow_wall_clock(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
-        let Some(clock) = &mut self.wall_clock else { return Ok(()) };
-        if let Some(present) = clock.follow(task, processors).await? {
+    pub(super) async fn follow_notices(&self, notices: &[(Offset, TaskNotice)]) {
+        let operator = &mut self.state().await.operator;
+        for (_, notice) in notices {
+            match *notice {
+                TaskNotice::CaughtUp(ms) => operator.pass_real_time(Duration::from_millis(ms)),
+                TaskNotice::Writable(since) => operator.restart_idle_time(since),
+                TaskNotice::LostVersions(lost) => operator.note_lost_versions(lost),
+            }
+        }
+    }
+
+    /// Comes before each iteration.
+    pub(super) async fn follow_clocks(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
+        let now = processors.engine.now();
+        let time_of_rebuilt = task.plan.control.times_to_reach.lock().remove(&self.store.index);
+        if let Some(time) = time_of_rebuilt {
+            self.state().await.operator.share_time(time.min(now), now);
+        }
+        if self.store.shared.layout.groups.is_some() {
+            // No release follows for the times that were held for a task of 0.4.0.
+            if !self.operator_plan.has_stream_time() {
+                self.state().await.operator.release_time(Timestamp(TIME_MS_MAX));
+            }
+            return Ok(());
+        }
+        if task.sources[0].position.next >= self.replay_end {
+            self.state().await.operator.release_time(Timestamp(TIME_MS_MAX));
+        }
+        if let Some(clock) = &mut self.wall_clock
+            && let Some(present) = clock.follow(task, processors).await?
+        {
             self.state().await.operator.advance_to(present);
+        }
+        if let Some(caught_up) = &mut self.caught_up
+            && let Some(time) = caught_up.follow(task, processors).await?
+        {
+            self.state().await.operator.pass_real_time(time);
+        }
+        if self.operator_plan.spec.idle_ms.is_some() && self.write_watch.has_resumed(task, processors) {
+            self.state().await.operator.restart_idle_time(now);
         }
         Ok(())
     }
@@ -72,7 +107,11 @@ impl OperatorTask {
     fn follow_idle_time(&self, state: &mut OperatorState, source: &Source, now: Timestamp) -> Iteration {
         let Some(idle_at) = self.operator_plan.idle_at(&state.operator) else { return Iteration::Nothing(None) };
         let is_repartitioned = self.store.shared.layout.groups.is_some();
-        let silent_until = if is_repartitioned { self.quiet_at } else { source.is_at_end().then_some(now) };
+        let silent_until = if is_repartitioned {
+            self.quiet_at
+        } else {
+            (source.is_at_end() && self.write_watch.has_seen_writable()).then_some(now)
+        };
         if let Some(until) = silent_until.filter(|until| *until >= idle_at) {
             state.operator.advance_idle(until);
             if state.operator.has_backlog() {

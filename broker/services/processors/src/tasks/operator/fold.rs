@@ -14,6 +14,7 @@ use super::result_output::ResultOutput;
 use super::{OperatorTask, RESULTS_BYTES_MAX};
 use crate::kinds::properties::OperatorInput;
 use crate::operator::reordering::overtaken;
+use crate::operator::time_bounds::has_append_times;
 use crate::registry::processors::Processors;
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::slices::{BATCH_TIME, work_clock};
@@ -45,8 +46,9 @@ impl OperatorTask {
     ) -> Result<FoldOutcome, Halt> {
         let operator_plan = self.operator_plan.clone();
         let plan = task.plan.clone();
-        let ahead_ms = task.sources[0].ahead_ms();
-        let has_page_times = task.sources[0].page_times.are_possible();
+        let has_append_times = has_append_times(&processors.engine, &plan.spec);
+        let bounds = operator_plan.time_bounds(processors.engine.now(), has_append_times, self.replay_end);
+        let keeps_unwritten_rows = operator_plan.module().is_some() && processors.engine.image().nodes.is_upgraded();
         let aggregator = self.load(processors).await?;
         let inputs = outputs.clone();
         let first_input = range.start;
@@ -67,8 +69,8 @@ impl OperatorTask {
             let began = work_clock();
             state.operator.set_plan_rows_max(rows_max);
             state.operator.skip_exceptions(plan.spec.on_error.then != Then::Pause);
-            let mut records = operator_plan.keyed(outputs, ahead_ms);
-            operator_plan.limit_to_present(&mut records, calls.moment.time, has_page_times);
+            state.operator.keep_unwritten_rows(keeps_unwritten_rows);
+            let records = operator_plan.keyed(outputs, bounds);
             let outcome = state.operator.process(calls, &records)?;
             let mut output = OperatorOutput::new(&plan, &operator_plan, calls, outputs, outcome);
             let results = output.needs_steps().then(|| operator_plan.form.records(&output.outcome, calls));

@@ -252,8 +252,6 @@ impl Store {
             state.note.positions = self.first_note().positions;
         }
         state.operator.set_input_version(input_version);
-        // Later commits may have removed that key.
-        state.oversized_key = None;
         state.is_current = true;
         let mut report = self.progress.lock();
         report.counts = state.note.counts.clone();

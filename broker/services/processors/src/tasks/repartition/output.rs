@@ -8,9 +8,10 @@ use levada_model::{PartitionIndex, Record, Timestamp, TopicName};
 use levada_streams::TaskClock;
 use tokio::time::Instant;
 
+use crate::operator::OperatorPlan;
 use crate::operator::merge::{Queue, merge_by_time};
+use crate::operator::time_bounds::TimeBounds;
 use crate::registry::processors::Processors;
-use crate::steps::outcome::{Output, RowRole};
 use crate::steps::repartitioned::{StepVersion, item_header, partition_of, wrap};
 use crate::task_error::Halt;
 use crate::tasks::task::Task;
@@ -24,16 +25,25 @@ pub(super) struct QueueOrigin {
     source: usize,
     topic: TopicName,
     partition: PartitionIndex,
-    ahead_ms: i64,
+    times: TimeBounds,
     versions: Vec<StepVersion>,
     /// Whether the operator needs the index of each item.
     numbers_items: bool,
+    /// Whether the rows of a table that is looked up are held. They precede the stream, so an operator task of 0.4.0
+    /// would otherwise discard the versions that the stream needs.
+    holds_table: bool,
 }
 
 impl QueueOrigin {
-    pub(super) fn new(task: &Task, batch: &Batch, names_versions: bool) -> Self {
+    pub(super) fn new(
+        task: &Task,
+        batch: &Batch,
+        operator_plan: &OperatorPlan,
+        times: TimeBounds,
+        is_upgraded: bool,
+    ) -> Self {
         let source = &task.sources[batch.source];
-        let versions = if names_versions {
+        let versions = if operator_plan.properties.has_entries {
             let digests = source.pipeline.digests(&batch.versions);
             digests.map(|(step, module, digest)| (step, module.name.clone(), digest)).collect()
         } else {
@@ -43,21 +53,11 @@ impl QueueOrigin {
             source: batch.source,
             topic: source.topic.name().clone(),
             partition: source.partition.index(),
-            ahead_ms: source.ahead_ms(),
+            times,
             versions,
+            holds_table: !is_upgraded,
             numbers_items: task.plan.spec.stateful().is_some(),
         }
-    }
-
-    /// The copies of a table's rows.
-    pub(super) fn copy(&self, outputs: &[Output], task_count: u32) -> Repartitioned {
-        let mut records = Repartitioned::new();
-        for output in outputs.iter().filter(|output| output.role == RowRole::Right && output.record.value.is_some()) {
-            let copy = Output { role: RowRole::Copy, ..output.clone() };
-            let record = wrap(&copy, &self.topic, self.partition, self.ahead_ms, &[], false);
-            records.entry(partition_of(&output.group, task_count)).or_default().push((output.timestamp, record));
-        }
-        records
     }
 }
 
@@ -87,6 +87,7 @@ pub(super) async fn append(
 pub(super) fn merge(
     queues: &mut [Queue],
     origins: &[QueueOrigin],
+    operator_plan: &OperatorPlan,
     named: &mut [Vec<StepVersion>],
     clock: &mut TaskClock<Instant>,
 ) -> (Repartitioned, bool) {
@@ -100,9 +101,19 @@ pub(super) fn merge(
                 named[task.0 as usize].clone_from(&origin.versions);
                 versions = &origin.versions;
             }
-            let time = output.advances_to(origin.ahead_ms);
-            let is_held = clock.note_record(origin.source, output.offset, time, task);
-            let mut record = wrap(output, &origin.topic, origin.partition, origin.ahead_ms, versions, is_held);
+            let time = origin.times.advances_to(output);
+            let is_looked_up = operator_plan.is_looked_up(output);
+            let is_held = if is_looked_up {
+                origin.holds_table
+            } else {
+                clock.note_record(origin.source, output.offset, time, task)
+            };
+            let reaches = origin.times.reaches(output);
+            if is_looked_up || reaches > time {
+                clock.note_held(reaches, task);
+            }
+            let is_ahead = origin.times.arrival_before_time(output).is_some();
+            let mut record = wrap(output, &origin.topic, origin.partition, is_ahead, versions, is_held);
             if origin.numbers_items {
                 record.headers.extend(item_header(output));
             }

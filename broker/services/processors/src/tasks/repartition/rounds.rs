@@ -38,6 +38,7 @@ impl RepartitionTask {
         if !self.rounds.is_in_round() {
             task.refresh_sources().await?;
             self.rounds.begin_round(false);
+            self.table_ends = None;
         }
         // Also during a round, so that the delay of new records begins.
         self.rounds.note_ends(&self.source_ends(task), Instant::now());
@@ -48,11 +49,9 @@ impl RepartitionTask {
     }
 
     fn source_ends(&self, task: &Task) -> Vec<SourceEnd> {
-        // A topic that has both sides has one position.
-        let has_stream = self.copied.len() < self.source_count;
-        let ends = self.sources(task).iter().enumerate().map(|(index, source)| SourceEnd {
+        let ends = task.sources.iter().enumerate().map(|(index, source)| SourceEnd {
             offset: source.partition.last_stable_offset(),
-            is_delayed: !has_stream || !self.copied.contains(&index),
+            is_delayed: !self.is_table[index],
         });
         ends.collect()
     }
@@ -60,6 +59,12 @@ impl RepartitionTask {
     /// Returns the result of the iteration unless the writers are done. The task waits without an open transaction,
     /// which would hide records from other tasks.
     async fn wait_for_writers(&mut self, task: &Task, processors: &Processors) -> Result<Option<Iteration>, Halt> {
+        // The writers may compute the table from a mirror.
+        if self.round_wait.is_none()
+            && let Some(iteration) = self.wait_for_mirrors(task, processors).await?
+        {
+            return Ok(Some(iteration));
+        }
         let wait = self.round_wait.get_or_insert_with(|| {
             let writers = WriterWait::for_reader(&processors.engine.image(), &task.plan.definition.name);
             RoundWait { writers, began: Instant::now(), backoff: CHECK_BACKOFF }

@@ -56,7 +56,7 @@ impl RepartitionTask {
         if self.clock.begin_check(Instant::now()) {
             self.ask_writers(task, processors).await?;
         }
-        let positions: Vec<_> = self.sources(task).iter().map(|source| source.position.next).collect();
+        let positions: Vec<_> = task.sources.iter().map(|source| source.position.next).collect();
         let Some((source, offsets)) = self.clock.note_positions(&positions) else { return Ok(false) };
         task.plan.until_stopped(self.survey(task, processors, source, offsets)).await.transpose()?;
         Ok(true)
@@ -79,7 +79,7 @@ impl RepartitionTask {
             let pending = std::mem::take(&mut writers.pending);
             let earliest = writers.earliest.take();
             check.writers = None;
-            let ends = self.sources(task).iter().map(|source| source.partition.last_stable_offset()).collect();
+            let ends = task.sources.iter().map(|source| source.partition.last_stable_offset()).collect();
             if let Some((limit, (time, writer))) = self.clock.note_check_ends(&pending, ends).zip(earliest) {
                 self.count_passed_rows(task, &writer, time, limit);
             }

@@ -71,17 +71,10 @@ impl Task {
         let Some(SteppedInput { input, judged, versions }) = self.run_steps(&processors.engine, source).await? else {
             return Ok(Break(Iteration::Done));
         };
-        self.sources[source].check_tombstones();
-        if self.plan.spec.operator.is_some() {
-            let topics = self.plan.spec.sources.iter().map(|source| &source.topic);
-            self.sources[source].page_times.follow(&processors.engine.image(), topics);
-        }
+        self.check_removals(processors, source)?;
         let mut batch = Batch { source, input, judged: BatchOutcome::default(), outputs: Arc::default(), versions };
         match judged {
             Ok(mut judged) => {
-                if self.sources[source].is_copy {
-                    judged.rejected.clear();
-                }
                 if let (Then::Pause, Some(stop)) = (&self.plan.spec.on_error.then, judged.rejected.keys().next()) {
                     judged.outputs.retain(|output| output.offset < *stop);
                 }
@@ -120,9 +113,7 @@ impl Task {
             let waiting = ProcessorWaiting { reason: rejection.reason, offset: Some(first), attempts: Some(attempts) };
             return Ok(Iteration::Retry(batch.source, waiting));
         }
-        if !self.sources[batch.source].is_copy {
-            batch.judged.rejected.insert(first, Rejection { attempts, ..rejection });
-        }
+        batch.judged.rejected.insert(first, Rejection { attempts, ..rejection });
         self.settle(processors, batch, first.advance(1)).await?;
         Ok(Iteration::Done)
     }

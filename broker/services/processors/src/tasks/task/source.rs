@@ -4,7 +4,7 @@ use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_engine::{PartitionHandle, RecordLocation, Topic};
+use levada_engine::{EngineHandle, PartitionHandle, RecordLocation, Topic};
 use levada_model::{Offset, Timestamp, WarningCode};
 use levada_streams::ReleasedTime;
 
@@ -12,14 +12,14 @@ use super::bisection::Bisection;
 use super::migration_stop::MigrationStops;
 use super::read_ahead::ReadAhead;
 use crate::document::SourceUse;
-use crate::page_times::PageTimes;
+use crate::operator::time_bounds::TimeBounds;
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
 use crate::state::progress::{Progress, Report};
 use crate::steps::counts::{Counts, within};
 use crate::steps::findings::WarningRule;
 use crate::steps::input::Input;
-use crate::steps::outcome::{BatchOutcome, Output};
+use crate::steps::outcome::{BatchOutcome, Output, TaskNotice};
 use crate::steps::pipeline::{ModuleVersions, Pipeline};
 use crate::task_error::Halt;
 
@@ -29,21 +29,16 @@ pub(crate) struct Source {
     pub(crate) partition: Arc<PartitionHandle>,
     pub(crate) pipeline: Arc<Pipeline>,
     pub(crate) source_use: SourceUse,
-    /// Whether this is the second position in a stream-table join's table. The first one counts and rejects the
-    /// records.
-    pub(crate) is_copy: bool,
     pub(crate) progress: Arc<Progress>,
     pub(crate) position: Position,
     committed: Position,
     pub(crate) counts: Counts,
     /// Whether the committed position may lack findings that the report has.
     pub(crate) owes_findings: bool,
+    /// Whether its counts are known to have [`Counts::removed_end`].
+    pub(super) has_removed_end: bool,
     /// Whether the position may be committed: no record after it has had an effect.
     pub(crate) is_whole: bool,
-    /// The page times of all sources of the definition, as of the last batch.
-    pub(crate) page_times: PageTimes,
-    /// The end of the source's expired tombstones.
-    tombstones_end: Offset,
     pub(super) bisection: Bisection,
     pub(super) ahead: Option<ReadAhead>,
     pub(super) migration_stops: Option<MigrationStops>,
@@ -76,41 +71,23 @@ impl Source {
             partition,
             pipeline,
             source_use,
-            is_copy: false,
             progress,
             position,
             committed: position,
             counts,
             owes_findings: false,
+            has_removed_end: false,
             is_whole: true,
-            page_times: PageTimes::default(),
-            tombstones_end: Offset(0),
             bisection,
             ahead: None,
             migration_stops: None,
         }
     }
 
-    /// The second position in the same partition.
-    pub(crate) fn copy(&self) -> Self {
-        let topic = self.topic.clone();
-        let partition = self.partition.clone();
-        Self { is_copy: true, ..Self::new(topic, partition, self.pipeline.clone(), self.source_use, Arc::default()) }
-    }
-
     /// Forgets the uncommitted work, and begins at the committed position.
     pub(crate) fn begin_at(&mut self, committed: Position) {
         (self.position, self.committed, self.counts, self.is_whole) = (committed, committed, Counts::default(), true);
-        self.tombstones_end = Offset(0);
         self.progress.lock().position = Some(committed);
-    }
-
-    /// How far an event time may be ahead of the stored timestamp, and still advance stream time.
-    pub(crate) fn ahead_ms(&self) -> i64 {
-        if self.page_times.are_possible() && !self.topic.name().is_internal() {
-            return 0;
-        }
-        self.topic.state().config.timestamp_after_max_ms
     }
 
     /// Checks that topic and partition exist. A partition is dropped after all its records have expired.
@@ -157,9 +134,18 @@ impl Source {
         self.position.next == self.partition.high_watermark()
     }
 
+    /// Whether a producer could write to the partition now, as far as this node can tell.
+    pub(crate) fn accepts_writes(&self, engine: &EngineHandle) -> bool {
+        self.topic.name().is_internal()
+            || (self.partition.check_available().is_ok()
+                && engine.image().has_enough_replicas(self.topic.id(), self.partition.index())
+                && engine.check_disks(&self.topic).is_ok()
+                && engine.check_storage_quota(self.topic.name()).is_ok())
+    }
+
     /// Whether the position has moved since the last commit.
     pub(crate) fn has_moved(&self) -> bool {
-        (self.position.next, self.position.next_copy) != (self.committed.next, self.committed.next_copy)
+        self.position.next != self.committed.next
     }
 
     /// Whether the next commit has its position. A window can fail without a new record, and readers must learn of that
@@ -209,9 +195,6 @@ impl Source {
     /// Counts offsets that are in the result, and that an unclean election has taken from the source. The range may be
     /// empty.
     pub(super) fn count_taken_back(&mut self, offsets: Range<Offset>) {
-        if self.is_copy {
-            return;
-        }
         let count = offsets.end.0.saturating_sub(offsets.start.0);
         let first = self.location(offsets.start);
         let remedy = "to compute the result without them, REBUILD a query, or reset a processor";
@@ -221,40 +204,13 @@ impl Source {
             .count(WarningCode::UncleanElection, cause, WarningRule::Recent, count, || (first, remedy.to_owned()));
     }
 
-    /// Call it after a read. Finds tombstones that have expired ahead of the position since the task has read rows of a
-    /// table. Tombstones that had expired before its first read delete no row that it has.
-    pub(super) fn check_tombstones(&mut self) {
-        if self.source_use == SourceUse::Records || self.is_copy {
-            return;
-        }
-        let end = self.partition.removal().tombstones_end;
-        if end <= self.position.next.max(self.tombstones_end) {
-            return;
-        }
-        let counts = self.total_counts();
-        if counts.records_in > 0 && counts.tombstones_end < Some(end) {
-            let last = self.location(Offset(end.0 - 1));
-            let cause = format!(
-                "lost or more, because tombstones of {} expired before the processor could read them, so deleted rows \
-                 may remain: REBUILD a query, or reset a processor",
-                self.topic.name()
-            );
-            self.counts.findings.count(WarningCode::TombstonesExpired, &cause, WarningRule::Recent, 1, || {
-                (last, "a tombstone stays only for delete.retention.ms".to_owned())
-            });
-        }
-        self.tombstones_end = end;
-        self.counts.tombstones_end = Some(end);
-    }
-
     fn location(&self, offset: Offset) -> RecordLocation {
         (self.topic.name().clone(), self.partition.index(), offset)
     }
 
     /// Reports position and counts, which are committed now. `add_more` changes the same report.
     pub(crate) fn report_commit(&mut self, processors: &Processors, add_more: impl FnOnce(&mut Report)) {
-        let counts = mem::take(&mut self.counts);
-        let new = if self.is_copy { Counts::default() } else { counts };
+        let new = mem::take(&mut self.counts);
         // An earlier task has counted the records of an internal topic.
         if !self.topic.name().is_internal() {
             processors.counters.records_in.add(new.records_in);
@@ -285,11 +241,15 @@ impl Batch {
         self.outputs.get(index).map_or(self.input.next, |output| output.offset)
     }
 
-    /// The latest event time of the records in a range, without times that are more than `ahead_ms` after their
-    /// timestamp.
-    pub(crate) fn latest_time(&self, offsets: Range<Offset>, ahead_ms: i64) -> Option<Timestamp> {
+    /// The latest time to which a record in a range advances stream time.
+    pub(crate) fn latest_time(&self, offsets: Range<Offset>, bounds: TimeBounds) -> Option<Timestamp> {
         let inputs = within(&self.judged.inputs, &offsets, |input| input.offset).iter();
-        inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()
+        inputs.filter_map(|input| Some(bounds.limit(input.time?, input.offset, input.stored_at))).max()
+    }
+
+    /// The notices between a position and the next output.
+    pub(crate) fn notices_from(&self, position: Offset) -> &[(Offset, TaskNotice)] {
+        within(&self.judged.notices, &(position..self.offset_of(self.index_of(position))), |(offset, _)| *offset)
     }
 
     /// Returns the release records before an operator task's next outputs, merged into one, and the offset of the

@@ -38,7 +38,7 @@ pub(crate) async fn append_rows(
 /// Deletes the rows before a committed position, if that can free a segment.
 pub(super) async fn delete_read_rows(source: &Source, processors: &Processors) {
     let Source { topic, partition, position, .. } = source;
-    if source.is_copy || !StateLayout::is_rows(topic.name()) {
+    if !StateLayout::is_rows(topic.name()) {
         return;
     }
     let start = partition.log_start();

@@ -180,7 +180,7 @@ fn a_reader_gets_the_windows_of_a_quiet_task_with_shared_time_and_otherwise_a_wa
                 ProcessorSpec { sink: name("sums"), ..aggregating(OperatorSpec { shared_time, ..final_count() }) };
             broker.processors.put_processor(&me(), &called("writer"), writer).await.expect("it is valid");
             let reader = json!({"sources": [{"topic": "sums"}], "group_by": {"json": []}, "emit": "final",
-                "window": {"tumbling": {"size_ms": 100}}, "aggregate": {"count": {}}});
+                "window": {"tumbling": {"size_ms": 100, "grace_ms": 0}}, "aggregate": {"count": {}}});
             put(&broker, parsed(&reader)).await;
             let [quiet, busy] = [0, 1].map(|partition| key_of_partition(partition, 2));
             produce(&broker, "in", records(&format!("{quiet}@1 {busy}@1 {busy}@36000000 {busy}@42000000"))).await;

@@ -24,10 +24,10 @@ async fn more_windows_than_one_plan_has_rows_are_restored_and_closed_by_one_reco
 #[tokio::test]
 async fn the_change_log_stays_small_while_keys_come_and_go_and_keeps_a_window_that_never_changes() {
     let mut broker = Broker::running(ProcessorSpec { timestamp: Some("/t".to_owned()), ..aggregating(count()) }).await;
-    // Its time is too far ahead to close other windows.
-    produce(&broker, "in", vec![ProduceRecord { timestamp: Some(Timestamp(0)), ..event("kept", START.0) }]).await;
+    produce(&broker, "in", vec![event("kept", START.0 + 1_800_000)]).await;
     for round in 0..20 * i64::from(soak()) {
-        let value = format!(r#"{{"t":{}}}"#, round * 100);
+        broker.bench.clock.advance(100);
+        let value = format!(r#"{{"t":{}}}"#, START.0 + (round + 1) * 100);
         let records = (0..100).map(|n| record(&format!("{round}-{n}{}", "x".repeat(10_000)), &value));
         produce(&broker, "in", records.collect()).await;
         broker.catch_up().await;

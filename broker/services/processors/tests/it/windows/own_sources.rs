@@ -29,9 +29,10 @@ async fn each_source_of_an_aggregate_has_its_own_key_and_time_or_those_of_the_do
     ]);
     put(&broker, counting(json!({"sources": sources, "group_by": {"json": "/k"}, "timestamp": {"json": "/t"}}))).await;
     broker.catch_up().await;
-    assert_eq!(broker.state().await, ["a[0,10000)=3", "b[10000,20000)=2"]);
-    let warning = info(&broker).await.warning().expect("a record is skipped");
-    assert!(warning.contains("finds no key at /who") && warning.contains("offset 2 of own"), "{warning}");
+    assert_eq!(
+        broker.state().await,
+        ["a[0,10000)=3", "b[10000,20000)=2", &format!("{}[0,10000)=1", levada_model::NULL_KEY)]
+    );
 
     let who = me();
     let processor = called(P);

@@ -42,6 +42,13 @@ impl Broker {
         caught_up(self).await;
     }
 
+    /// Like `run`, for a definition that has no sink format because 0.4.0 has stored it.
+    async fn run_without_format(&self, document: Value, records: Vec<ProduceRecord>) {
+        offsets(&produce(self, "in", records).await);
+        levada_harness::processors::put_without_defaults(self, parsed(&document)).await;
+        caught_up(self).await;
+    }
+
     async fn records_of(&self, topic: &str) -> Vec<Record> {
         self.read(topic).await.into_iter().map(|(_, record)| record).collect()
     }
@@ -81,7 +88,7 @@ async fn unchanged_parts_keep_their_bytes_and_changed_ones_are_json_without_a_fr
         let large = keyed(key, orders.record("b", 9));
         modules::put(&broker, "f", module(&["transform"], json!({}))).await;
         let passing = [above(5), json!({"select": {"where": "ROWKEY = 'b'"}}), json!({"transform": {"module": "f"}})];
-        broker.run(json!({"steps": passing}), vec![small, large.clone()]).await;
+        broker.run_without_format(json!({"steps": passing}), vec![small, large.clone()]).await;
         for step in [json!({"map": {"pick": ["/n"]}}), json!({"rekey": {"json": "/n"}})] {
             put(&broker, parsed(&json!({"steps": [step]}))).await;
             produce(&broker, "in", vec![large.clone()]).await;
@@ -203,7 +210,7 @@ fn windows_of_several_sources_group_by_decoded_keys_and_late_records_keep_their_
         let key = register(&broker, "in-key", SchemaType::Avro, STRING).await;
         produce(&broker, "more", vec![at(2, protobuf.record("a", 20))]).await;
         let document = json!({
-            "sources": [{"topic": "in"}, {"topic": "more"}], "window": {"tumbling": {"size_ms": 10}}, "emit": "final",
+            "sources": [{"topic": "in"}, {"topic": "more"}], "window": {"tumbling": {"size_ms": 10, "grace_ms": 0}}, "emit": "final",
             "aggregate": {"sum": {"json": "/n"}}, "late": {"topic": "late"},
         });
         let records = [at(1, avro.record("a", 1)), at(3, avro.broken("a")), at(15, avro.record("a", 2))];
@@ -224,7 +231,8 @@ fn windows_of_several_sources_group_by_decoded_keys_and_late_records_keep_their_
 #[tokio::test]
 async fn a_window_is_explained_from_the_decoded_records_of_its_source() {
     let (broker, orders) = Broker::with_orders(1, OrderForm::Protobuf).await;
-    let document = json!({"window": {"tumbling": {"size_ms": 10}}, "aggregate": {"sum": {"json": "/n"}}});
+    let document =
+        json!({"window": {"tumbling": {"size_ms": 10, "grace_ms": 0}}, "aggregate": {"sum": {"json": "/n"}}});
     broker
         .run(document, vec![at(1, orders.record("a", 1)), at(2, orders.broken("a")), at(3, orders.record("a", 4))])
         .await;
@@ -268,7 +276,12 @@ fn a_stateful_module_reads_json_and_passes_stored_bytes_also_after_a_repartition
             });
             broker.host.0.joins_jobs.store(true, std::sync::atomic::Ordering::SeqCst);
             modules::put(&broker, "twice", twice).await;
-            broker.run(json!({"group_by": {"json": "/k"}, "stateful": {"module": "twice"}}), vec![order.clone()]).await;
+            broker
+                .run_without_format(
+                    json!({"group_by": {"json": "/k"}, "stateful": {"module": "twice"}}),
+                    vec![order.clone()],
+                )
+                .await;
             long_wait().until("both are emitted", async || broker.read("out").await.len() == 2).await;
             assert_eq!(broker.has_topic(GROUPS), partitions > 1);
             let changed = Record { value: Some("7".into()), headers: Vec::new(), ..order.record.clone() };

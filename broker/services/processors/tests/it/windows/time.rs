@@ -75,15 +75,17 @@ async fn a_time_that_is_a_day_ahead_counts_in_its_window_and_makes_no_record_lat
         put(&broker, ProcessorSpec { timestamp: Some("/t".to_owned()), ..aggregating(by_pointer(count())) }).await;
         let tomorrow = START.0 + 86_400_000;
         let ahead = ProduceRecord { timestamp: Some(Timestamp(1)), ..event("a", tomorrow) };
-        produce(&broker, "in", vec![event("a", 1), ahead]).await;
-        broker.process("a@2").await;
-        assert_eq!(broker.rows().await, ["a[0,10)=1", &format!("a[{tomorrow},{})=1", tomorrow + 10), "a[0,10)=2"]);
+        let now = START.0;
+        produce(&broker, "in", vec![event("a", now), ahead, event("a", now)]).await;
+        broker.catch_up().await;
+        let row = |start: i64, count| format!("a[{start},{})={count}", start + 10);
+        assert_eq!(broker.rows().await, [row(now, 1), row(tomorrow, 1), row(now, 2)]);
         assert_eq!(broker.read("out").await[1].0, Timestamp(START.0 + 3_600_000), "the latest that the sink accepts");
     }
 }
 
 #[tokio::test]
-async fn records_without_a_valid_time_key_or_number_are_counted_and_move_no_time() {
+async fn records_without_a_valid_time_or_number_are_counted_and_move_no_time() {
     for partitions in [1, 2] {
         let broker = Broker::new(partitions).await;
         let sum = OperatorSpec { kind: OperatorKind::Sum("/n".to_owned()), ..by_pointer(final_count()) };
@@ -93,8 +95,6 @@ async fn records_without_a_valid_time_key_or_number_are_counted_and_move_no_time
             r#"{"k":"a","t":-1}"#,
             r#"{"k":"a","t":9007199254740992}"#,
             r#"{"k":"a","t":1e400}"#,
-            r#"{"t":99}"#,
-            r#"{"k":null,"t":99}"#,
             "not JSON",
         ];
         let used =
@@ -102,7 +102,7 @@ async fn records_without_a_valid_time_key_or_number_are_counted_and_move_no_time
         produce(&broker, "in", skipped.iter().chain(&used).map(|value| record("a", value)).collect()).await;
         broker.process("a@10").await;
         assert_eq!(broker.rows().await, ["a[0,10)=9007199254740995"]);
-        assert_eq!((broker.total(|task| task.skipped).await, broker.total(|task| task.not_numbers).await), (7, 2));
+        assert_eq!((broker.total(|task| task.skipped).await, broker.total(|task| task.not_numbers).await), (4, 2));
     }
 }
 
@@ -124,15 +124,18 @@ async fn idle_time_closes_a_window_and_records_advance_the_time_again() {
 }
 
 #[tokio::test]
-async fn downtime_is_idle_time_also_behind_the_repartition_task() {
+async fn downtime_is_no_idle_time_also_behind_the_repartition_task() {
     for partitions in [1, 2] {
         let mut broker = Broker::new(partitions).await;
         put(&broker, aggregating(by_pointer(idle(2)))).await;
         broker.process("a@1 a@2").await;
         let disk = broker.disk.restart();
-        broker.bench.clock.advance(8);
+        broker.bench.clock.advance(15_000);
         broker = broker.start_on(disk, u64::MAX);
-        long_wait().until("the window closes", async || broker.rows().await == ["a[0,10)=2"]).await;
+        broker.catch_up().await;
+        levada_harness::pass(Duration::from_millis(300)).await;
+        broker.process("a@3").await;
+        idle_until_rows(&broker, &["a[0,10)=3"]).await;
     }
 }
 
@@ -143,9 +146,8 @@ async fn a_skipped_time_that_is_too_large_does_not_end_idle_time_after_a_restart
     produce(&broker, "in", vec![record("a", r#"{"k":"a","t":1767225605000000000}"#)]).await;
     broker.process("a@1").await;
     let disk = broker.disk.restart();
-    broker.bench.clock.advance(20);
     broker = broker.start_on(disk, u64::MAX);
-    long_wait().until("the window closes", async || broker.rows().await == ["a[0,10)=1"]).await;
+    idle_until_rows(&broker, &["a[0,10)=1"]).await;
 }
 
 #[tokio::test]
@@ -175,4 +177,15 @@ async fn a_larger_grace_sends_no_final_row_twice() {
     put(&broker, aggregating(windowed(TUMBLING, 50, EmitSpec::Final))).await;
     broker.process("a@2 a@69 a@13 a@70").await;
     assert_eq!(broker.rows().await, ["a[0,10)=1", "a[10,20)=2"]);
+}
+
+/// Lets the broker's clock run until the sink has these rows.
+async fn idle_until_rows(broker: &Broker, rows: &[&str]) {
+    long_wait()
+        .until("the window closes", async || {
+            broker.bench.clock.advance(5);
+            !broker.rows().await.is_empty()
+        })
+        .await;
+    assert_eq!(broker.rows().await, rows);
 }

@@ -45,7 +45,7 @@ async fn each_cause_is_in_the_status_and_the_log_with_its_pointer_and_an_offset(
         (aggregating(sum), order, "sum finds no number at /amuont", "it has only /amount, /k, /user"),
         (timed(None), Some(r#"{"t":"01/02/2026"}"#), "no time at /t", "the order of day and month is not known"),
         (timed(None), Some(r#"{"k":"a","t":-5}"#), "the time is before 1970", "it is -5 ms"),
-        (timed(None), Some(r#"{"k":"a","t":1767225605}"#), r#"seconds: set "unit":"s""#, "it has 1767225605 there"),
+        (timed(None), Some(r#"{"k":"a","t":1767225605}"#), "went to the dead letters", r#"set "unit":"s""#),
         (timed(Some(TimeUnit::Seconds)), Some(r#"{"k":"a","t":1767225605000}"#), r#""unit":"ms""#, "it has 1767"),
         (spec(vec![equals("/user/id", json!(7))]), order, "filter of step 0", r#"it has "7" there"#),
         (spec(vec![exists("/stauts")]), order, "no value of the tested type at /stauts", "it has only"),
@@ -57,10 +57,16 @@ async fn each_cause_is_in_the_status_and_the_log_with_its_pointer_and_an_offset(
         (failing(Then::Skip, spec(vec![picking("/k")])), Some("k=a"), "skipped by on_error", "the value is not JSON"),
     ];
     for (spec, value, cause, detail) in cases {
-        let warning = warning_for(spec, &[value, value]).await;
+        let warning = warning_for(ProcessorSpec { keeps_null_keys: false, ..spec }, &[value, value]).await;
         assert!(warning.starts_with("2 records ") && warning.contains(cause), "{cause}: {warning}");
         assert!(warning.contains("(offset 0 of in partition 0: ") && warning.contains(detail), "{detail}: {warning}");
     }
+}
+
+#[tokio::test]
+async fn a_group_that_no_record_has_is_null_and_gets_advice() {
+    let warning = warning_for(aggregating(count()), &[Some("{}"); 2]).await;
+    assert!(warning.starts_with("2 records in the group null, because no record has a key"), "{warning}");
 }
 
 #[tokio::test]
@@ -95,7 +101,7 @@ async fn late_records_are_a_warning_while_they_are_many() {
 
 #[tokio::test]
 async fn a_warning_ends_with_a_new_document_or_a_day_after_a_small_share() {
-    let broker = Broker::running(aggregating(count())).await;
+    let broker = Broker::running(ProcessorSpec { keeps_null_keys: false, ..aggregating(count()) }).await;
     produce(&broker, "in", vec![keyless(None)]).await;
     broker.process(&["a@1"; 200].join(" ")).await;
     assert!(info(&broker).await.warning().is_some());
@@ -109,7 +115,7 @@ async fn a_warning_ends_with_a_new_document_or_a_day_after_a_small_share() {
 }
 
 #[tokio::test]
-async fn an_aggregate_over_the_updates_of_another_names_final() {
+async fn an_aggregate_over_the_updates_of_another_is_refused() {
     let sum = OperatorKind::Sum("/value".to_owned());
     let cases = [
         (count(), sum.clone(), Some(r#"set "emit":"final""#)),
@@ -121,8 +127,11 @@ async fn an_aggregate_over_the_updates_of_another_names_final() {
         let broker = Broker::running(aggregating(earlier)).await;
         let mut later = ProcessorSpec { sink: name("late"), ..aggregating(OperatorSpec { kind, ..count() }) };
         later.sources[0].topic = name("out");
-        let warning = put_as(&broker, "later", later).await.0.warning();
-        assert_eq!(warning.is_some(), remedy.is_some(), "{warning:?}");
-        assert!(warning.zip(remedy).is_none_or(|(warning, remedy)| warning.contains(remedy)));
+        let refusal = broker.processors.put_processor(&me(), &called("later"), later).await.err();
+        assert_eq!(refusal.is_some(), remedy.is_some(), "{refusal:?}");
+        if let Some(remedy) = remedy {
+            let Some(ProcessorError::Document(fields)) = refusal else { panic!("{refusal:?}") };
+            assert!(fields[0].1.contains(remedy), "{fields:?}");
+        }
     }
 }

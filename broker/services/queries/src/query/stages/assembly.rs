@@ -1,6 +1,5 @@
 //! Makes the stages of a plan and their sources. Not here: their work (`stages`).
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use levada_api::RowKindWord;
 use levada_engine::StartPosition;
 use levada_model::Timestamp;
 use levada_processors::{
-    CompiledDocument, InputRole, MemoryRun, PageTimes, ProcessorError, ProcessorSpec, RunMode, SourceSpec, reads_stored,
+    CompiledDocument, InputRole, MemoryRun, ProcessorError, ProcessorSpec, RunMode, SourceSpec, reads_stored,
 };
 use levada_sql::RoutingTerm;
 use levada_sql::plan::{self, QueryPlan};
@@ -81,11 +80,10 @@ impl Stages {
             for (source, term) in spec.sources.iter().zip(&terms[stage]) {
                 if let Some(earlier) = stages.iter().position(|earlier| earlier.sink == source.topic) {
                     for role in run.roles(&source.topic) {
-                        run.add_input(&source.topic, role, i64::MAX);
+                        run.add_input(&source.topic, role);
                         origins.push(match role {
                             InputRole::All | InputRole::Left => Origin::Stage(earlier),
-                            InputRole::Copy => Origin::CopiesOfStage(earlier),
-                            InputRole::Right => Origin::Copies,
+                            InputRole::Right => Origin::TableOfStage(earlier),
                         });
                     }
                     stages[earlier].run.document().iter().for_each(|earlier| run.follow_stage(earlier));
@@ -152,8 +150,6 @@ impl Stages {
             stages,
             sources: Sources::new(service, permissions, options, sources, woken),
             source_warnings: SourceWarnings::new(service, permissions.clone(), prepared),
-            topics: permissions.topics.clone(),
-            page_times: PageTimes::default(),
             updates_warning,
             connected: 0,
             is_push: plan.is_push,
@@ -167,7 +163,7 @@ impl Stages {
 impl Stage {
     fn new(run: Run, spec: &ProcessorSpec, origins: Vec<Origin>, gives_history: bool) -> Self {
         let merges = spec.operator.is_some();
-        Self { run, sink: spec.sink.clone(), merges, origins, gives_history, copies: VecDeque::new() }
+        Self { run, sink: spec.sink.clone(), merges, origins, gives_history }
     }
 }
 
@@ -196,7 +192,7 @@ fn begin(
         return (Begin::Given(records), RowSelection::All, None);
     }
     let begin = match role {
-        InputRole::Right | InputRole::Copy => return (Begin::History, RowSelection::All, None),
+        InputRole::Right => return (Begin::History, RowSelection::All, None),
         InputRole::All if read.is_some_and(|read| read.is_table) => {
             let is_looked_up = plan.look_ups.iter().any(|look_up| look_up.stage == stage);
             if is_looked_up { Begin::LookedUpRows } else { Begin::CurrentRows }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image};
 use levada_model::{ProcessorName, Resource, TopicName};
-use levada_processors::{StatementChange, create_command, stored_declaration};
+use levada_processors::{StatementChange, create_command};
 use levada_sql::plan::{FunctionDeclaration, ObjectKind, Plan, Settings};
+use levada_sql::syntax::have_same_query;
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 use serde_json::value::RawValue;
@@ -15,9 +16,9 @@ use serde_json::value::RawValue;
 use super::definitions::Definition;
 use crate::catalog::{self, Planned, stored_kind};
 use crate::error::QueryCause;
+use crate::statements::Attempt;
 use crate::statements::declarations::{to_create, user_topic};
 use crate::statements::texts::kind_word;
-use crate::statements::{Attempt, mirrored_join_warnings};
 
 /// What a definition would store.
 #[derive(Default)]
@@ -39,11 +40,17 @@ impl Attempt<'_> {
         let who = self.who.clone();
         let image = image.clone();
         let slices = self.service.processors.slices(self.who);
+        let is_stored = is_stored(&engine.image(), definition);
         let planned = slices.run(move || {
             // A stored text with `?` is only compared with itself, so any value does.
             let params = vec![RawValue::NULL.to_owned(); statement.parameters];
-            let settings =
-                Settings { params: &params, now_ms: engine.now().0, sampled_fields: &fields, ..Settings::default() };
+            let settings = Settings {
+                params: &params,
+                now_ms: engine.now().0,
+                sampled_fields: &fields,
+                is_stored,
+                ..Settings::default()
+            };
             catalog::plan(&engine, &who, &image, &statement, &settings)
         });
         planned.await
@@ -53,10 +60,9 @@ impl Attempt<'_> {
     pub(super) async fn draft(&self, image: &Image, definition: &Definition) -> Result<Draft, QueryCause> {
         let Planned { image, plan, used_names, .. } =
             self.plan_in(&without_query(image, definition), definition).await?;
-        let of_mirrors = mirrored_join_warnings(&plan, &image, &|table| self.will_be_mirrored(&image, table));
         let attempt = self.of_definition(image, definition);
         let statement = &definition.statement;
-        let warnings = [&statement.warnings, &statement.slips(), plan.warnings(), &of_mirrors].concat();
+        let warnings = [&statement.warnings, &statement.slips(), plan.warnings()].concat();
         let mut draft = Draft { warnings, plan: Some(plan.clone()), ..Draft::default() };
         match plan {
             Plan::Create(plan) => {
@@ -87,15 +93,6 @@ impl Attempt<'_> {
     pub(super) fn of_definition<'b>(&'b self, image: Arc<Image>, definition: &'b Definition) -> Attempt<'b> {
         let span = definition.statement.span;
         Attempt { image, used_names: BTreeSet::new(), text: definition.own_text(), span, ..*self }
-    }
-
-    /// The imagined metadata have the tables of a project's new mirror, but not that mirror.
-    fn will_be_mirrored(&self, imagined: &Image, table: &TopicName) -> bool {
-        if self.image.topics.contains_key(table) {
-            self.image.mirror_of(table).is_some()
-        } else {
-            stored_declaration(imagined, table).is_some_and(|declaration| declaration.is_mirrored())
-        }
     }
 
     /// Checks that a stream, a table or a view may get this name.
@@ -159,4 +156,10 @@ fn without_query(image: &Image, definition: &Definition) -> Arc<Image> {
         image.states.remove(&stage);
     }
     Arc::new(image)
+}
+
+/// Whether a stored query of the definition's name has its `SELECT`.
+fn is_stored(image: &Image, definition: &Definition) -> bool {
+    let query = ProcessorName::new(definition.name()).ok().and_then(|name| image.query_of(&name));
+    definition.file.is_none() || query.is_some_and(|query| have_same_query(&query.statement, definition.own_text()))
 }

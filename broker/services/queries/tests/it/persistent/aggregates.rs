@@ -109,7 +109,8 @@ fn final_windows_over_sorted_input_in_six_partitions_have_no_late_record() {
     on_one_node(async |node| {
         node.sql(
             "CREATE STREAM raw (page STRING) WITH (PARTITIONS=6); CREATE STREAM clicks AS SELECT page FROM raw;
-             CREATE TABLE out AS SELECT page, COUNT(*) AS n FROM clicks WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY page EMIT FINAL",
+             CREATE TABLE out AS SELECT page, COUNT(*) AS n FROM clicks WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 0 SECONDS)
+             GROUP BY page EMIT FINAL",
         )
         .await;
         for wave in 0..3 {

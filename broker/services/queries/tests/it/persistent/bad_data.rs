@@ -13,7 +13,7 @@ async fn assert_warns(node: &Node, name: &str, parts: &[&str]) {
 }
 
 #[test]
-fn a_wrong_type_a_null_group_and_a_tombstone_are_counted_and_named() {
+fn a_wrong_type_and_a_tombstone_are_counted_and_named() {
     on_one_node(async |node| {
         node.sql(
             "CREATE STREAM s (g STRING, n INT, d INT);
@@ -31,8 +31,8 @@ fn a_wrong_type_a_null_group_and_a_tombstone_are_counted_and_named() {
         node.write("s", &values.map(|value| ("k", value, 1))).await;
         assert_eq!(current(&results(&node, "out").await)["a"], json!({ "g": "a", "total": 3, "shares": 4 }));
         let task = info(&node, "out").await.tasks.remove(0);
-        assert_eq!((task.records_in, task.failed_expressions, task.skipped, task.errors), (6, 2, 2, 1));
-        let causes = ["many", "offset 1 of s", "division by zero", "offset 2 of s", "GROUP BY is NULL", "tombstone"];
+        assert_eq!((task.records_in, task.failed_expressions, task.skipped, task.errors), (6, 2, 1, 1));
+        let causes = ["many", "offset 1 of s", "division by zero", "offset 2 of s", "tombstone"];
         assert_warns(&node, "out", &causes).await;
         assert_eq!(stored(&node, "s.dead-letter").await[0].value, Some(json!("{broken")));
     });

@@ -54,7 +54,7 @@ fn a_stream_gets_the_row_that_was_valid_at_its_time() {
     let stored = "t:k=A@100 t:k=B@300 t:k=@500 l:k=1@50 l:k=2@200 l:k=3@300 l:k=4@600 GO";
     check(STREAM_TABLE, stored, "k:1,A@50 k:2,A@200 k:3,B@300 k:4,null@600");
     check(STREAM_TABLE, "GO t:k=A@100 t:k=B@300 | l:k=1@200", "k:1,A@200");
-    check(STREAM_TABLE, "GO t:k=A@100 t:k=B@300 t:j=C@70000 | l:k=1@200", "k:1,B@200");
+    check(STREAM_TABLE, "GO t:k=A@100 t:k=B@300 t:j=C@70000 | l:k=1@200", "k:1,A@200");
 }
 
 #[test]
@@ -72,7 +72,11 @@ fn a_grace_period_lets_a_stream_wait_for_its_table() {
 fn streams_join_within_their_bounds_and_an_outer_row_waits_for_its_grace() {
     let inner = "STREAM out AS SELECT l.v AS a, r.v AS b FROM l JOIN r WITHIN 5 MILLISECONDS ON l.k = r.k";
     check(inner, "l:k=L@0 r:k=R@5 r:k=S@6 GO", "k:L,R@5");
-    check(&inner.replace("JOIN", "LEFT JOIN"), "GO l:k=L@0 | r:k=R@4", "k:L,R@4");
+    check(
+        &inner.replace("JOIN", "LEFT JOIN").replace("ON l", "GRACE PERIOD 1 MINUTE ON l"),
+        "GO l:k=L@0 | r:k=R@4",
+        "k:L,R@4",
+    );
     check(LEFT_WITH_GRACE, "GO l:k=L@0 r:x=R@7", "");
     check(LEFT_WITH_GRACE, "GO l:k=L@0 r:x=R@7 r:y=R@8", "k:L,null@0");
     check(LEFT_WITH_GRACE, "GO l:k=L@0 r:k=R1@6 r:k=R2@5 r:x=R@99", "k:L,R2@5");
@@ -115,7 +119,11 @@ fn an_aggregate_over_a_table_subtracts_the_old_row() {
         changes,
         "EU:1@1 EU:2@2 EU:2@3 EU:1@4 US:1@4 EU:@5",
     );
-    check("TABLE out AS SELECT MAX(v) AS a FROM t", "GO t:x=1@1 t:y=9@2 t:y=@3 t:x=@4", "[]:1@1 []:9@2 []:1@3 []:@4");
+    check(
+        "TABLE out AS SELECT MAX(v) AS a FROM t",
+        "GO | t:x=1@1 t:y=9@2 t:y=@3 t:x=@4",
+        "[]:null@0 []:1@1 []:9@2 []:1@3 []:null@4",
+    );
 }
 
 #[test]
@@ -132,6 +140,7 @@ fn each_kind_of_window_gives_its_rows() {
         ("SLIDING (SIZE 10 MILLISECONDS)", "FINAL", "k[1-11]:1@11 k[7-17]:2@17 k[12-22]:1@17"),
     ];
     for (window, emit, wanted) in cases {
+        let window = window.replace(')', ", GRACE PERIOD 0 SECONDS)");
         let query = format!("TABLE out AS SELECT k, COUNT(*) AS a FROM l WINDOW {window} GROUP BY k EMIT {emit}");
         check(&query, "GO l:k=x@11 l:k=x@17 l:k=x@99", wanted);
     }

@@ -11,8 +11,7 @@ use crate::support::{on_one_node, rows_of, sql_request, warnings_of};
 const DECLARATIONS: &str =
     "CREATE TABLE prices (id STRING PRIMARY KEY, eur INT); CREATE STREAM sales (product STRING KEY, n INT)";
 const JOIN: &str = "FROM sales s JOIN prices FOR SYSTEM_TIME AS OF s.ROWTIME p ON p.id = s.product";
-const COMPACTED: &str = "with a time for which compaction may have removed the row of prices";
-const EXPIRED: &str = "tombstones of prices expired before the query could read them";
+const GONE: &str = "compaction or retention may have removed it";
 
 async fn create_shop(node: &Node) {
     node.create_table("prices", 1).await;
@@ -55,8 +54,21 @@ async fn assert_sum(node: &Node, query: &str, sum: i64, warning: Option<&str>) {
     assert!(warning.is_none_or(|text| warnings[0].contains(text)), "{query}: {warnings:?}");
 }
 
+async fn assert_gone(node: &Node, query: &str) {
+    let error = node.error(query).await.to_string();
+    assert!(error.contains(GONE), "{query}: {error}");
+}
+
+/// Waits until a query has stopped because compaction has overtaken it.
+async fn until_overtaken(node: &Node, query: &str) {
+    eventually("the query names REBUILD", async || {
+        json!(node.rows("SHOW QUERIES").await).to_string().contains(&format!("run REBUILD {query}"))
+    })
+    .await;
+}
+
 #[test]
-fn a_query_warns_of_just_the_records_whose_row_compaction_may_have_removed() {
+fn a_query_fails_only_for_records_whose_row_compaction_may_have_removed() {
     simulate(1, async {
         let cluster = Cluster::start(1).await;
         let node = cluster.node(1);
@@ -65,14 +77,13 @@ fn a_query_warns_of_just_the_records_whose_row_compaction_may_have_removed() {
         let all = format!("SELECT p.eur {JOIN}");
         assert_sum(&node, &all, 110, None).await;
         node.compact("prices").await;
-        let warning = format!("1 record {COMPACTED}");
-        assert_sum(&node, &all, 199, Some(&warning)).await;
+        assert_gone(&node, &all).await;
         let node = crash(&cluster).await;
-        assert_sum(&node, &all, 199, Some(&warning)).await;
-        assert_sum(&node, &format!("{all} WHERE s.product = 'tea'"), 198, Some(&warning)).await;
+        assert_gone(&node, &all).await;
+        assert_gone(&node, &format!("{all} WHERE s.product = 'tea'")).await;
         assert_sum(&node, &format!("{all} WHERE s.product <> 'tea'"), 1, None).await;
         assert_sum(&node, &format!("{all} WHERE s.ROWTIME >= 300"), 99, None).await;
-        let current = "SELECT p.eur FROM sales s JOIN prices p FOR CURRENT ROWS ON p.id = s.product";
+        let current = "SELECT p.eur FROM sales s JOIN prices p ON p.id = s.product";
         assert_sum(&node, current, 199, None).await;
     });
 }
@@ -89,7 +100,7 @@ fn a_compaction_that_keeps_all_rows_gives_no_warning_for_a_record_before_its_row
 }
 
 #[test]
-fn the_sale_of_a_deleted_product_warns_before_and_after_its_tombstone_expires() {
+fn the_sale_of_a_deleted_product_fails_before_and_after_its_tombstone_expires() {
     on_one_node(async |node| {
         create_shop(&node).await;
         set_price(&node, "tea", 10, 100).await;
@@ -97,67 +108,91 @@ fn the_sale_of_a_deleted_product_warns_before_and_after_its_tombstone_expires() 
         node.write("prices", &[("tea", "", 300)]).await;
         sell(&node, "tea", 400).await;
         let query = format!("SELECT p.eur {JOIN}");
-        let warning = format!("1 record {COMPACTED}");
         node.compact("prices").await;
-        assert_sum(&node, &query, 0, Some(&warning)).await;
+        assert_gone(&node, &query).await;
         expire_tombstones(&node).await;
-        assert_sum(&node, &query, 0, Some(&warning)).await;
+        assert_gone(&node, &query).await;
     });
 }
 
 #[test]
-fn live_and_push_queries_and_materialized_views_warn() {
+fn live_queries_and_materialized_views_join_the_current_rows_and_a_push_query_has_a_late_record() {
     on_one_node(async |node| {
         create_shop(&node).await;
         write_sales(&node).await;
-        let totals = format!("SELECT s.product, SUM(p.eur) AS eur {JOIN} GROUP BY s.product");
+        let totals =
+            "SELECT s.product, SUM(p.eur) AS eur FROM sales s JOIN prices p ON p.id = s.product GROUP BY s.product";
         node.sql(&format!("CREATE MATERIALIZED VIEW totals AS {totals}")).await;
-        assert_sum(&node, "SELECT * FROM totals", 110, None).await;
         let mut page = Page::open(&node, &format!("LIVE {totals}")).await;
-        assert_eq!(page.warnings, json!([]));
-
+        assert_sum(&node, "SELECT * FROM totals", 199, None).await;
         node.compact("prices").await;
         page.follow(5_000).await;
-        assert!(page.warnings.to_string().contains(COMPACTED), "{}", page.warnings);
-        assert_sum(&node, "SELECT * FROM totals", 199, Some(COMPACTED)).await;
-        node.sql("ACCEPT WARNINGS OF totals").await;
+        assert_eq!(page.warnings, json!([]));
         assert_sum(&node, "SELECT * FROM totals", 199, None).await;
 
         let mut request = sql_request(&format!("SELECT p.eur {JOIN} EMIT CHANGES"));
         request.from = Some("earliest".to_owned());
         let lines = node.subscribe(&me(), request).await.lines_within(2_000).await;
-        assert!(warnings_of(&lines).concat().contains(COMPACTED), "{lines:?}");
+        assert_eq!(rows_of(&lines), [json!({"eur": 1}), json!({"eur": 99})]);
+        assert!(lines.iter().any(|line| line["code"] == "late"), "{lines:?}");
     });
 }
 
 #[test]
-fn a_stored_join_warns_only_if_it_has_missed_removed_rows() {
+fn a_stored_join_never_uses_a_newer_row_for_one_that_is_gone() {
     simulate(1, async {
         let cluster = Cluster::start(1).await;
         let node = cluster.node(1);
         create_shop(&node).await;
-        for name in ["running", "paused"] {
-            node.sql(&format!("CREATE STREAM {name} AS SELECT p.eur {JOIN}; PAUSE {name}")).await;
-        }
+        node.sql(&format!("CREATE STREAM running AS SELECT p.eur {JOIN}; PAUSE running")).await;
         write_sales(&node).await;
         node.sql("RESUME running").await;
         assert_sum(&node, "SELECT * FROM running", 110, None).await;
         node.compact("prices").await;
-        node.sql(&format!("RESUME paused; CREATE STREAM later AS SELECT p.eur {JOIN}")).await;
-        let warning = format!("1 record {COMPACTED}");
-        for name in ["paused", "later"] {
-            assert_sum(&node, &format!("SELECT * FROM {name}"), 199, Some(&warning)).await;
-        }
-        node.sql("ACCEPT WARNINGS OF later; REBUILD paused ACCEPT REPEATS ACCEPT LOSS OF paused").await;
+        node.sql(&format!("CREATE STREAM later AS SELECT p.eur {JOIN}")).await;
+        assert_sum(&node, "SELECT * FROM later", 100, Some("1 record")).await;
 
         let node = crash(&cluster).await;
-        sell(&node, "milk", 500).await;
-        for (name, sum) in [("running", 111), ("paused", 200), ("later", 200)] {
-            assert_sum(&node, &format!("SELECT * FROM {name}"), sum, None).await;
-        }
         sell(&node, "tea", 250).await;
-        assert_sum(&node, "SELECT * FROM running", 121, None).await;
-        assert_sum(&node, "SELECT * FROM later", 299, Some(&warning)).await;
+        assert_sum(&node, "SELECT * FROM running", 120, None).await;
+        assert_sum(&node, "SELECT * FROM later", 100, Some("2 records")).await;
+    });
+}
+
+#[test]
+fn a_join_stops_if_a_forced_compaction_has_removed_a_version_that_it_has_not_read() {
+    on_one_node(async |node| {
+        create_shop(&node).await;
+        set_price(&node, "milk", 1, 50).await;
+        node.sql(&format!("CREATE STREAM priced AS SELECT p.eur {JOIN}; SELECT * FROM priced")).await;
+        node.sql("PAUSE priced").await;
+        write_sales(&node).await;
+        node.compact("prices").await;
+        node.sql("RESUME priced").await;
+        until_overtaken(&node, "priced").await;
+        assert_eq!(stored(&node, "priced").await, []);
+    });
+}
+
+#[test]
+fn the_metadata_holds_compaction_at_the_first_record_that_a_query_has_not_read() {
+    on_one_node(async |node| {
+        create_shop(&node).await;
+        write_sales(&node).await;
+        node.sql(&format!("CREATE STREAM priced AS SELECT p.eur {JOIN}; SELECT * FROM priced")).await;
+        node.sql("PAUSE priced").await;
+        set_price(&node, "tea", 5, 500).await;
+        let held_from = || {
+            let image = node.processors.engine().image();
+            let unread =
+                image.unread_records(image.topics.get(&name("prices")).expect("it exists").id, levada_harness::p(0));
+            [unread.tombstones_from.0, unread.versions_from.0]
+        };
+        assert_eq!(held_from(), [0, 0]);
+        pass(Duration::from_secs(70)).await;
+        assert_eq!(held_from(), [3, 3]);
+        node.sql("DROP STREAM priced").await;
+        assert_eq!(held_from(), [u64::MAX; 2]);
     });
 }
 
@@ -177,7 +212,7 @@ fn a_paused_join_that_has_read_the_removed_row_has_no_warning() {
 }
 
 #[test]
-fn a_join_with_a_table_that_an_inner_query_computes_warns() {
+fn a_join_with_a_table_that_an_inner_query_computes_has_a_late_record() {
     on_one_node(async |node| {
         create_shop(&node).await;
         node.sql("CREATE TABLE names (id STRING PRIMARY KEY, name STRING)").await;
@@ -187,15 +222,13 @@ fn a_join_with_a_table_that_an_inner_query_computes_warns() {
         let query = "SELECT p.eur FROM sales s JOIN (SELECT a.id, a.eur FROM prices a JOIN names b ON a.id = b.id) p
                      ON p.id = s.product";
         node.sql(&format!("CREATE STREAM priced AS {query}")).await;
-        for query in [query, "SELECT * FROM priced"] {
-            let lines = node.sql(query).await;
-            assert!(warnings_of(&lines).concat().contains(COMPACTED), "{query}: {lines:?}");
-        }
+        assert_sum(&node, query, 198, None).await;
+        assert_sum(&node, "SELECT * FROM priced", 99, Some("1 record")).await;
     });
 }
 
 #[test]
-fn a_query_that_resumes_after_a_tombstone_has_expired_warns_until_it_is_rebuilt() {
+fn a_query_that_resumes_after_a_tombstone_has_expired_stops_until_it_is_rebuilt() {
     simulate(1, async {
         let cluster = Cluster::start(1).await;
         let node = cluster.node(1);
@@ -213,7 +246,7 @@ fn a_query_that_resumes_after_a_tombstone_has_expired_warns_until_it_is_rebuilt(
             assert_sum(&node, &format!("SELECT * FROM {name}"), 1, None).await;
         }
         for name in ["total", "copy"] {
-            assert_sum(&node, &format!("SELECT * FROM {name}"), 11, Some(EXPIRED)).await;
+            until_overtaken(&node, name).await;
             node.sql(&format!("REBUILD {name}")).await;
             assert_sum(&node, &format!("SELECT * FROM {name}"), 1, None).await;
         }
@@ -222,7 +255,7 @@ fn a_query_that_resumes_after_a_tombstone_has_expired_warns_until_it_is_rebuilt(
         node.sql("PAUSE total; DELETE FROM prices WHERE id = 'milk'").await;
         expire_tombstones(&node).await;
         node.sql("RESUME total").await;
-        assert_sum(&node, "SELECT * FROM total", 1, Some(EXPIRED)).await;
+        until_overtaken(&node, "total").await;
     });
 }
 
@@ -250,7 +283,7 @@ fn replaced_rows_and_expired_markers_are_no_loss_for_a_paused_query_of_a_table()
 }
 
 #[test]
-fn each_node_warns_also_without_a_replica_or_with_one_that_was_copied_after_the_compaction() {
+fn each_node_knows_the_loss_also_without_a_replica_or_with_one_that_was_copied_after_the_compaction() {
     simulate(1, async {
         let cluster = Cluster::start(4).await;
         let node = cluster.node(1);
@@ -271,7 +304,7 @@ fn each_node_warns_also_without_a_replica_or_with_one_that_was_copied_after_the_
         cluster.in_sync().await;
         assert_eq!(removal_at(follower), removal_at(leader));
         for node in 1..=4 {
-            assert_sum(&cluster.node(node), &format!("SELECT p.eur {JOIN}"), 199, Some(COMPACTED)).await;
+            assert_gone(&cluster.node(node), &format!("SELECT p.eur {JOIN}")).await;
         }
     });
 }

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use levada_harness::{eventually, me, produce, simulate};
+use levada_harness::{me, produce, simulate};
 use levada_history::Dice;
 use levada_model::Timestamp;
-use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
 use super::{at_rest, called, crash, current, results, run_for, total};
@@ -143,9 +142,9 @@ fn the_extremes_of_a_large_table_follow_its_updates_and_deletes_also_after_power
 }
 
 #[test]
-fn a_key_above_the_limit_stops_its_query_until_the_limit_is_raised() {
+fn the_rows_of_one_join_key_may_exceed_the_memory() {
     simulate(1, async {
-        set_streams_memory(64 << 20);
+        set_streams_memory(LESS_THAN_THE_STATE);
         let cluster = Cluster::start(1).await;
         let node = cluster.node(1);
         node.sql(&format!(
@@ -154,21 +153,12 @@ fn a_key_above_the_limit_stops_its_query_until_the_limit_is_raised() {
         ))
         .await;
         let view = json!({ "page": "hot", "u": "u".repeat(1_000_000) }).to_string();
-        for _ in 0..76 {
+        for _ in 0..24 {
             node.write("v", &[("", &view, 1)]).await;
         }
-        eventually("it fails", async || node.rows("SHOW QUERIES").await[0]["state"] == "FAILED").await;
-        let message = node.rows("SHOW QUERIES").await[0]["message"].to_string();
-        for part in [r#"join key \"hot\""#, "--streams-memory-bytes", "shorter window or grace period"] {
-            assert!(message.contains(part), "{message}");
-        }
-        // No smaller key exceeds the limit, and its restore copies all of it again.
-        let restores = quick_or_full(false, true);
-        if restores {
-            set_streams_memory(1 << 30);
-            let node = crash(&cluster).await;
-            at_rest(&node, "j").await;
-            assert_eq!(total(&node, "j", |task| task.state_entries).await, 76);
-        }
+        at_rest(&node, "j").await;
+        assert_eq!(total(&node, "j", |task| task.state_entries).await, 24);
+        node.write("clicks", &[("", r#"{"page":"hot"}"#, 1)]).await;
+        assert_eq!(results(&node, "j").await.len(), 24);
     });
 }

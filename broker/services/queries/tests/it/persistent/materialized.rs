@@ -287,6 +287,7 @@ fn readers_get_each_warning_of_the_computation_and_of_the_sources_once() {
     on_one_node(async |node| {
         node.sql("CREATE STREAM s (k STRING, n JSON); CREATE TABLE t AS SELECT k, COUNT(*) AS n FROM s GROUP BY k")
             .await;
+        node.skip_null_group("t").await;
         node.write("s", &[("", r#"{"k":"a","n":"x"}"#, 1), ("", r#"{"n":2}"#, 2)]).await;
         node.sql("CREATE MATERIALIZED VIEW v AS SELECT SUM(n) AS n FROM t").await;
         node.sql("CREATE MATERIALIZED VIEW w AS SELECT SUM(n) AS n FROM s").await;

@@ -12,7 +12,8 @@ use crate::support::{Cluster, Node, on_one_node, rows_of, sql_request, warnings_
 const QUARTER_MS: i64 = 15 * 60_000;
 const DAY_MS: i64 = 96 * QUARTER_MS;
 const BY_PAGE: &str = "CREATE STREAM p AS SELECT * FROM x PARTITION BY page";
-const DAYS: &str = "SELECT page, COUNT(*) AS n FROM p WINDOW TUMBLING (SIZE 1 DAY) GROUP BY page";
+const DAYS: &str =
+    "SELECT page, COUNT(*) AS n FROM p WINDOW TUMBLING (SIZE 1 DAY, GRACE PERIOD 0 SECONDS) GROUP BY page";
 
 /// Stores records that are a quarter of an hour apart, with 17 keys and 3 pages.
 async fn write_visits(node: &Node, topic: &str, numbers: impl Iterator<Item = i64>) {
@@ -46,7 +47,7 @@ async fn put(node: &Node, name: &str, source: &str, mut document: Value) {
 }
 
 fn count_by_day(emit: &str) -> Value {
-    json!({"window": {"tumbling": {"size_ms": DAY_MS}}, "aggregate": {"count": {}}, "emit": emit})
+    json!({"window": {"tumbling": {"size_ms": DAY_MS, "grace_ms": 0}}, "aggregate": {"count": {}}, "emit": emit})
 }
 
 #[test]
@@ -136,7 +137,7 @@ fn a_paused_writer_keeps_the_windows_open_and_is_named() {
             &node,
             "d",
             "p",
-            json!({"group_by": {"json": []}, "window": {"tumbling": {"size_ms": DAY_MS}}, "aggregate": {"count": {}}}),
+            json!({"group_by": {"json": []}, "window": {"tumbling": {"size_ms": DAY_MS, "grace_ms": 0}}, "aggregate": {"count": {}}}),
         )
         .await;
         write_visits(&node, "x", (0..960).step_by(2)).await;
@@ -192,8 +193,8 @@ fn push_queries_and_dry_runs_count_a_history_and_new_records() {
 
 #[test]
 fn the_rows_of_an_outer_join_are_not_late_although_they_wait_for_a_partner() {
-    const HOURS: &str = "SELECT COUNT(*) AS n FROM x LEFT JOIN y WITHIN 3 HOURS ON x.id = y.id
-                         WINDOW TUMBLING (SIZE 1 HOUR) EMIT FINAL";
+    const HOURS: &str = "SELECT COUNT(*) AS n FROM x LEFT JOIN y WITHIN 3 HOURS GRACE PERIOD 1 MINUTE ON x.id = y.id
+                         WINDOW TUMBLING (SIZE 1 HOUR, GRACE PERIOD 0 SECONDS) EMIT FINAL";
     on_one_node(async |node| {
         node.sql(&format!("CREATE STREAM x (id INT); CREATE STREAM y (id INT); CREATE TABLE d AS {HOURS}")).await;
         let mut push = node.subscribe(&me(), sql_request(HOURS)).await;

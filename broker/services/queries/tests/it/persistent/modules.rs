@@ -357,7 +357,7 @@ fn a_function_gives_the_rows_of_its_built_in_equivalent_in_each_place() {
 }
 
 #[test]
-fn a_bounded_inner_join_with_a_call_in_its_key_gets_the_current_rows() {
+fn a_bounded_join_with_a_call_in_its_key_gets_the_current_rows() {
     simulate(1, async {
         let (cluster, _) = start().await;
         let node = cluster.node(1);
@@ -369,9 +369,9 @@ fn a_bounded_inner_join_with_a_call_in_its_key_gets_the_current_rows() {
         for (query, expected) in [
             ("t.v FROM s JOIN t ON shout(s.v) = t.k", "new"),
             ("t.v FROM t JOIN s ON shout(s.v) = t.k", "new"),
-            ("t.v || u.v FROM s JOIN t ON shout(s.v) = t.k JOIN u ON s.k = u.k", "newold"),
-            ("t.v FROM s LEFT JOIN t ON shout(s.v) = t.k", "old"),
-            ("t.v FROM (SELECT shout(v) AS v FROM s) x JOIN t ON x.v = t.k", "old"),
+            ("t.v || u.v FROM s JOIN t ON shout(s.v) = t.k JOIN u ON s.k = u.k", "newnew"),
+            ("t.v FROM s LEFT JOIN t ON shout(s.v) = t.k", "new"),
+            ("t.v FROM (SELECT shout(v) AS v FROM s) x JOIN t ON x.v = t.k", "new"),
         ] {
             let rows = sorted_rows(&node, &format!("SELECT {query}")).await;
             assert!(rows.len() == 1 && rows[0].contains(&format!("{expected:?}")), "{query}: {rows:?}");

@@ -27,6 +27,7 @@ async fn message(node: &Node, query: &str) -> String {
 
 /// Stores a late record, one without a group, and one that is no JSON. Each kind of task then has one cause.
 async fn write_bad_records(node: &Node) {
+    node.skip_null_group("w").await;
     node.write("s", &[("k", GOOD, 40_000_000)]).await;
     results(node, "w").await;
     at_rest(node, "w").await;
@@ -149,9 +150,13 @@ fn a_query_names_the_records_of_all_its_stages_and_all_queries_that_insert() {
              INSERT INTO ab SELECT n FROM b",
         )
         .await;
+        node.skip_null_group("sizes").await;
         node.write("t", &[("x", "{", 1), ("y", "{}", 1)]).await;
         for text in [warnings(&node, "SELECT * FROM sizes").await, message(&node, "sizes").await] {
-            assert!(text.contains("1 record failed") && text.contains("COALESCE") && !text.contains("__"), "{text}");
+            assert!(
+                text.contains("1 record failed") && text.contains("GROUP BY is NULL") && !text.contains("__"),
+                "{text}"
+            );
         }
         node.write("b", &[("", "{", 1)]).await;
         assert!(warnings(&node, "SELECT * FROM ab").await.contains("offset 0 of b partition 0"));
@@ -196,9 +201,9 @@ fn a_sum_over_the_updates_of_an_aggregate_warns_unless_it_reads_a_table() {
             "CREATE STREAM updates (n INT) WITH (KAFKA_TOPIC='w'); CREATE STREAM finals (n INT) WITH (KAFKA_TOPIC='f')",
         )
         .await;
-        for sql in ["SELECT SUM(n) FROM updates", "CREATE TABLE total AS SELECT COUNT(n) AS n FROM updates"] {
-            assert!(warnings(&node, sql).await.contains("use EMIT FINAL"), "{sql}");
-        }
+        assert!(warnings(&node, "SELECT SUM(n) FROM updates").await.contains("use EMIT FINAL"));
+        let refusal = node.error("CREATE TABLE total AS SELECT COUNT(n) AS n FROM updates").await;
+        assert!(format!("{refusal:?}").contains("use EMIT FINAL"), "{refusal:?}");
         for sql in ["SELECT SUM(n) FROM w", "SELECT SUM(n) FROM finals", "SELECT LATEST_BY_OFFSET(n) FROM updates"] {
             assert_eq!(warnings(&node, sql).await, "", "{sql}");
         }

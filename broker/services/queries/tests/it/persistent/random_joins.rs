@@ -65,7 +65,10 @@ impl Run {
             Shape::Streams => (
                 "STREAM",
                 "",
-                format!("WITHIN ({} MILLISECONDS, {} MILLISECONDS) ON l.refers = r.refers", WITHIN_MS.0, WITHIN_MS.1),
+                format!(
+                    "WITHIN ({} MILLISECONDS, {} MILLISECONDS) GRACE PERIOD 1 MINUTE ON l.refers = r.refers",
+                    WITHIN_MS.0, WITHIN_MS.1
+                ),
             ),
             Shape::Tables => (
                 "TABLE",

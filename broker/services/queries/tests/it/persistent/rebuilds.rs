@@ -109,9 +109,8 @@ fn a_table_gets_only_its_differences_and_a_stream_begins_after_its_old_records()
 
         let join = "SELECT o.shop, s.total FROM orders o JOIN sums s ON o.shop = s.shop";
         node.sql(&format!("CREATE STREAM joined AS {join}")).await;
-        for reader in [join, "SELECT * FROM joined"] {
-            assert_says(warnings_of(&node.sql(reader).await).concat(), "rows from before the rebuild");
-        }
+        assert_eq!(warnings_of(&node.sql(join).await).concat(), "");
+        assert_says(warnings_of(&node.sql("SELECT * FROM joined").await).concat(), "rows from before the rebuild");
         node.sql("REBUILD sums ACCEPT REPEATS").await;
         assert_eq!(warnings_of(&node.sql("SELECT * FROM joined").await).concat(), "");
     });

@@ -159,7 +159,7 @@ fn the_newest_row_is_the_last_record_and_a_stream_gets_each_first_row_once() {
         let rank =
             |order| format!("SELECT g, n FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY g ORDER BY {order}) = 1");
         let newest = rank("ROWTIME DESC");
-        let first = rank("ROWTIME");
+        let first = rank("ROWTIME GRACE PERIOD 0 SECONDS");
         node.sql(&format!("{ONE_PARTITION}; CREATE TABLE newest AS {newest}; CREATE STREAM first AS {first}")).await;
         write_rows(&node, &[("a", 5, 10), ("a", 9, 20), ("b", 7, 20), ("a", 2, 20)]).await;
         let rows = current(&results(&node, "newest").await);

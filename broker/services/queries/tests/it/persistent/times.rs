@@ -105,7 +105,7 @@ fn the_timestamp_of_a_result_reaches_its_records_if_the_sink_accepts_it() {
             assert_eq!(stored(&node, name).await[0].key_text(), "k", "{statement}");
         }
         node.sql("CREATE TABLE t WITH (TIMESTAMP='at') AS SELECT 1000 * COUNT(*) AS at FROM ev").await;
-        assert_eq!(times(&node, "t").await, [1_000, 2_000, 3_000, 4_000]);
+        assert_eq!(times(&node, "t").await, [0, 1_000, 2_000, 3_000, 4_000]);
     });
 }
 

@@ -29,14 +29,20 @@ fn sorted(rows: Vec<Value>) -> Value {
     values.into()
 }
 
+/// The column `v` of a stream, which is the same pushed and stored.
+async fn continuous_values(node: &Node, sql: &str) -> Value {
+    let request = SqlRequest { from: Some("earliest".to_owned()), ..sql_request(&format!("{sql} EMIT CHANGES")) };
+    let pushed = sorted(rows_of(&node.subscribe(&me(), request).await.lines_within(3_000).await));
+    node.sql(&format!("CREATE STREAM stored AS {sql}")).await;
+    assert_eq!(sorted(node.rows("SELECT v FROM stored").await), pushed, "stored: {sql}");
+    node.sql("DROP STREAM stored DELETE TOPIC").await;
+    pushed
+}
+
 /// The column `v` of a stream, which is the same once, pushed and stored.
 async fn values_of_all_kinds(node: &Node, sql: &str) -> Value {
     let once = sorted(node.rows(sql).await);
-    let request = SqlRequest { from: Some("earliest".to_owned()), ..sql_request(&format!("{sql} EMIT CHANGES")) };
-    assert_eq!(sorted(rows_of(&node.subscribe(&me(), request).await.lines_within(3_000).await)), once, "pushed: {sql}");
-    node.sql(&format!("CREATE STREAM stored AS {sql}")).await;
-    assert_eq!(sorted(node.rows("SELECT v FROM stored").await), once, "stored: {sql}");
-    node.sql("DROP STREAM stored DELETE TOPIC").await;
+    assert_eq!(continuous_values(node, sql).await, once, "{sql}");
     once
 }
 
@@ -53,14 +59,14 @@ async fn fill(node: &Node, count: i64) {
 }
 
 #[test]
-fn only_a_real_stream_sees_the_rows_of_its_time_and_explain_says_so() {
+fn a_plain_join_that_runs_once_sees_the_current_rows_and_explain_says_so() {
     on_one_node(async |node| {
         node.sql(CHANGES).await;
         let current = json!(["new", null]);
         for (rows, expected) in [
-            ("SELECT acc AS id FROM pay", json!(["old", "gone"])),
-            ("SELECT acc AS id FROM pay WHERE v = 5 UNION ALL SELECT acc FROM pay WHERE v = 6", json!(["old", "gone"])),
-            ("SELECT a.acc AS id FROM pay a JOIN pay b ON a.v = b.v", json!(["old", "gone"])),
+            ("SELECT acc AS id FROM pay", current.clone()),
+            ("SELECT acc AS id FROM pay WHERE v = 5 UNION ALL SELECT acc FROM pay WHERE v = 6", current.clone()),
+            ("SELECT a.acc AS id FROM pay a JOIN pay b ON a.v = b.v", current.clone()),
             ("SELECT id FROM acc UNION ALL SELECT id FROM card", json!(["new", null, null, null])),
             ("SELECT id FROM acc WHERE id = 1 UNION ALL SELECT acc FROM pay WHERE v = 6", current.clone()),
             ("SELECT DISTINCT acc AS id FROM pay UNION ALL SELECT DISTINCT 1 FROM pay", json!(["new", "new", null])),
@@ -77,16 +83,10 @@ fn only_a_real_stream_sees_the_rows_of_its_time_and_explain_says_so() {
                 let sql = format!("SELECT t.name AS v FROM {sources} ON t.id = x.id ORDER BY x.id");
                 let lines = node.sql(&sql).await;
                 assert_eq!(rows_of(&lines).iter().map(|row| row["v"].clone()).collect::<Value>(), expected, "{sql}");
-                let warnings = warnings_of(&lines);
-                assert_eq!(warnings.len(), usize::from(expected[0] == "old"), "{sql}");
-                for words in ["in the join with t,", "FOR CURRENT ROWS", "FOR SYSTEM_TIME AS OF"] {
-                    assert!(warnings.iter().all(|warning| warning.contains(words)), "{warnings:?}");
-                }
+                assert_eq!(warnings_of(&lines), [""; 0], "{sql}");
                 let plan = plan_of(&node, &sql).await;
                 let last_join = plan.lines().rfind(|line| line.trim_start().starts_with("Join")).expect("a join");
-                let rule =
-                    if expected[0] == "old" { "each record gets the row of its own time" } else { "the current rows" };
-                assert!(last_join.ends_with(rule), "{plan}");
+                assert!(last_join.ends_with("the current rows"), "{plan}");
             }
         }
         let chain = "SELECT t.name AS v FROM acc a LEFT JOIN card c ON c.acc = a.id LEFT JOIN tier t ON t.id = a.id ORDER BY a.id";
@@ -158,13 +158,13 @@ fn a_stream_gets_the_same_rows_in_each_order_of_its_tables_also_if_they_are_load
             "line l JOIN (SELECT o.id, name FROM ord o JOIN cust c ON o.cust = c.id) x ON l.ord = x.id",
         ] {
             let sql = format!("SELECT CONCAT(name, n) AS v FROM {sources}");
-            assert_eq!(values_of_all_kinds(&node, &sql).await, json!(["a1", "a2", "b3"]), "{sql}");
+            assert_eq!(continuous_values(&node, &sql).await, json!(["a1", "a2", "b3"]), "{sql}");
         }
     });
 }
 
 #[test]
-fn a_stream_after_distinct_or_in_sees_the_same_rows_once_and_as_a_table() {
+fn a_stream_after_distinct_or_in_sees_the_current_rows_as_a_table() {
     on_one_node(async |node| {
         node.sql(CHANGES).await;
         let current = json!(["new"]);
@@ -193,14 +193,17 @@ fn a_stream_after_distinct_or_in_sees_the_same_rows_once_and_as_a_table() {
         }
         for (sources, expected) in cases {
             let sql = format!("SELECT t.name AS v FROM {sources}");
-            assert_eq!(&sorted(node.rows(&sql).await), expected, "{sql}");
+            assert_eq!(sorted(node.rows(&sql).await), current, "{sql}");
             node.sql(&format!("CREATE TABLE stored AS {sql} GROUP BY t.name")).await;
             assert_eq!(&sorted(node.rows("SELECT v FROM stored").await), expected, "stored: {sql}");
             node.sql("DROP TABLE stored DELETE TOPIC").await;
         }
         for (name, rows) in [
             ("s1", "pay p JOIN (SELECT DISTINCT acc FROM pay) d ON d.acc = p.acc"),
-            ("s2", "(SELECT acc FROM pay QUALIFY ROW_NUMBER() OVER (PARTITION BY acc ORDER BY ROWTIME) = 1) p"),
+            (
+                "s2",
+                "(SELECT acc FROM pay QUALIFY ROW_NUMBER() OVER (PARTITION BY acc ORDER BY ROWTIME GRACE PERIOD 0 SECONDS) = 1) p",
+            ),
         ] {
             let sql = format!("CREATE STREAM {name} AS SELECT t.name FROM {rows} JOIN tier t ON t.id = p.acc");
             let warnings = warnings_of(&node.sql(&sql).await).join("\n");
@@ -210,7 +213,7 @@ fn a_stream_after_distinct_or_in_sees_the_same_rows_once_and_as_a_table() {
 }
 
 #[test]
-fn a_stream_looks_up_its_table_wherever_a_join_on_another_column_stands() {
+fn a_stream_gets_the_current_rows_wherever_a_join_on_another_column_stands() {
     on_one_node(async |node| {
         node.sql(CHANGES).await;
         for sources in [
@@ -220,7 +223,7 @@ fn a_stream_looks_up_its_table_wherever_a_join_on_another_column_stands() {
             "tier t JOIN pay p ON t.id = p.acc JOIN card c ON c.acc = p.acc",
         ] {
             let sql = format!("SELECT t.name AS v FROM {sources}");
-            assert_eq!(sorted(node.rows(&sql).await), json!(["gone", "old"]), "{sql}");
+            assert_eq!(sorted(node.rows(&sql).await), json!(["new"]), "{sql}");
         }
     });
 }
@@ -322,7 +325,7 @@ fn a_join_of_streams_takes_its_span_from_on_or_where() {
             ("a JOIN b ON a.k = b.k WHERE ABS(b.at - a.at) <= INTERVAL '1' SECOND", [1_000, 1_000], json!([1, 2])),
             ("a JOIN b ON b.at - a.at BETWEEN 1000 AND 3000 WHERE a.k = b.k", [0, 3_000], json!([3, 4])),
             (
-                "a LEFT JOIN b ON a.k = b.k AND b.at BETWEEN TIMESTAMPSUB(SECONDS, 1, a.at) AND a.at",
+                "a LEFT JOIN b GRACE PERIOD 1 MINUTE ON a.k = b.k AND b.at BETWEEN TIMESTAMPSUB(SECONDS, 1, a.at) AND a.at",
                 [1_000, 0],
                 json!([1, 2]),
             ),

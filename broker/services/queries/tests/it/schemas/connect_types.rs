@@ -49,7 +49,12 @@ fn a_time_that_loses_digits_gets_a_warning_and_an_exact_copy_gets_none() {
         for (sink, with, query, is_cut) in [
             ("a", &*same, "SELECT * FROM s WHERE p->id = 1", false),
             ("b", &*same, "SELECT us, whole, opens, p FROM s", false),
-            ("c", &*same, "SELECT * FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY us ORDER BY ROWTIME) <= 1", true),
+            (
+                "c",
+                &*same,
+                "SELECT * FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY us ORDER BY ROWTIME GRACE PERIOD 0 SECONDS) <= 1",
+                true,
+            ),
             ("d", "WITH (VALUE_FORMAT='JSON')", "SELECT * FROM s", true),
         ] {
             let created = node.sql(&format!("CREATE STREAM {sink} {with} AS {query}")).await;

@@ -189,7 +189,8 @@ fn a_window_over_windows_gets_their_final_rows() {
         load(&node).await;
         node.sql(
             "CREATE VIEW short AS SELECT window_time AS last, k, SUM(n) AS n \
-             FROM TABLE(TUMBLE(TABLE s, DESCRIPTOR(at), INTERVAL '2' SECOND)) GROUP BY window_start, window_end, window_time, k",
+             FROM TABLE(TUMBLE(TABLE s, DESCRIPTOR(at), INTERVAL '2' SECOND, GRACE PERIOD 0 SECONDS)) \
+             GROUP BY window_start, window_end, window_time, k",
         )
         .await;
         let query = "SELECT window_start, window_end, k, SUM(n) AS n FROM TUMBLE(short, last, INTERVAL '10' SECOND) \
@@ -256,7 +257,10 @@ fn a_table_with_windows_warns_unless_it_has_a_retention() {
             ("CREATE TABLE c AS SELECT * FROM a WHERE c > 1".to_owned(), true),
             (format!("CREATE TABLE d AS {}", count.replace("MINUTE", "MINUTE, RETENTION 9 DAYS")), false),
             (format!("DROP TABLE d; CREATE TABLE e WITH (KAFKA_TOPIC='d') AS {count}"), false),
-            (format!("CREATE STREAM f AS {count} EMIT FINAL"), false),
+            (
+                format!("CREATE STREAM f AS {} EMIT FINAL", count.replace("MINUTE", "MINUTE, GRACE PERIOD 1 SECOND")),
+                false,
+            ),
             ("CREATE TABLE g AS SELECT k, COUNT(*) AS c FROM s GROUP BY k".to_owned(), false),
         ] {
             let warnings = warnings_of(&node.sql(&statement).await).concat();

@@ -81,6 +81,7 @@ fn each_kind_of_omitted_record_warns_only_the_bearer_with_its_key() {
              CREATE TABLE sums AS SELECT who AS buyer, product, SUM(10 / n) AS n FROM renamed {MINUTES} GROUP BY who, product"
         ))
         .await;
+        node.skip_null_group("sums").await;
         let of_ana = "SELECT n FROM sums WHERE buyer = 'ana' EMIT CHANGES";
         let mut open_page = follow(&node, of_ana, None).await;
         for (customer, minutes, value) in [
@@ -113,6 +114,9 @@ fn all_bearers_are_warned_if_the_key_does_not_say_whose_rows_lack_the_record() {
              CREATE TABLE swapped AS SELECT product AS c, c AS who, COUNT(*) AS n FROM visits GROUP BY product, visits.c"
         ))
         .await;
+        for table in ["interest", "lowered", "latest", "swapped"] {
+            node.skip_null_group(table).await;
+        }
         visit(&node, "ANA", 0, json!({})).await;
         for table in ["lowered", "latest", "swapped"] {
             assert!(is_warned(&node, &format!("SELECT * FROM {table} WHERE c = 'ana'")).await, "{table}");
@@ -172,6 +176,7 @@ fn customers_stay_apart_after_a_failover() {
         let minutes =
             format!("CREATE TABLE minutes AS SELECT n AS k, COUNT(*) AS n FROM visits {MINUTES} GROUP BY visits.n");
         cluster.node(1).sql(&format!("{VISITS}; {INTEREST}; {minutes}")).await;
+        cluster.node(1).skip_null_group("interest").await;
         cluster.in_sync().await;
         visit(&cluster.node(1), "ben", 10, json!({"n": 1})).await;
         cluster.kill(1);

@@ -129,7 +129,7 @@ fn a_stream_looks_up_the_same_rows_as_with_a_token_and_the_page_meets_only_the_a
         declare(&node).await;
         node.write("s", &[("", r#"{"shop":7,"product":"fig"}"#, 1)]).await;
         node.write("products", &[("fig", r#"{"size":1000000000}"#, 2), ("fig", r#"{"size":1}"#, 3)]).await;
-        let text = "SELECT p.size FROM s JOIN products p ON s.product = p.id \
+        let text = "SELECT p.size FROM s JOIN products FOR SYSTEM_TIME AS OF s.ROWTIME p ON s.product = p.id \
                     WHERE LEN(REPEAT('x', p.size * $)) > 0 AND s.shop = ? AND p.size < 5";
         assert_quiet(&node, &[(text, 0)]).await;
     });

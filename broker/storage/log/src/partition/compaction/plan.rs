@@ -39,6 +39,25 @@ pub(in crate::partition) struct Progress {
     pub(in crate::partition) removal: Option<Removal>,
 }
 
+impl crate::LogReader {
+    /// The end of the first segments whose records are all older than `age_ms`, or than `max_compaction_lag_ms`.
+    ///
+    /// # Errors
+    /// When a segment cannot be read.
+    pub fn end_of_overdue(&self, now: Timestamp, age_ms: i64) -> Result<Offset, StorageError> {
+        let state = self.state();
+        let age_ms = state.compaction().options.map_or(age_ms, |options| age_ms.min(options.max_compaction_lag_ms));
+        let mut end = Offset(0);
+        for segment in state.segments().iter() {
+            if is_young(state, segment, now, age_ms)? {
+                break;
+            }
+            end = segment.next_offset();
+        }
+        Ok(end)
+    }
+}
+
 impl Cleanable {
     /// What could be cleaned of the log, below `bound`.
     pub(in crate::partition) fn now(

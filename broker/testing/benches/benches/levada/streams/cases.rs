@@ -322,8 +322,8 @@ pub(crate) fn store_batches(broker: &Broker, topic: &str, body: Vec<u8>) {
 
 pub(super) fn counting(Count { key_field, size_ms, advance_ms, is_final }: Count) -> Value {
     let window = match size_ms == advance_ms {
-        true => json!({ "tumbling": { "size_ms": size_ms } }),
-        false => json!({ "hopping": { "size_ms": size_ms, "advance_ms": advance_ms } }),
+        true => json!({ "tumbling": { "size_ms": size_ms, "grace_ms": 0 } }),
+        false => json!({ "hopping": { "size_ms": size_ms, "advance_ms": advance_ms, "grace_ms": 0 } }),
     };
     json!({
         "timestamp": { "json": "/time" },

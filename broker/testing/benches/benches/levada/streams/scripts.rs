@@ -67,7 +67,7 @@ fn in_windows(module: &serde_json::Value) -> serde_json::Value {
     json!({
         "timestamp": { "json": "/time" },
         "group_by": { "json": [] },
-        "window": { "tumbling": { "size_ms": WINDOW_MS } },
+        "window": { "tumbling": { "size_ms": WINDOW_MS, "grace_ms": 0 } },
         "aggregate": module,
         "emit": "final",
     })

@@ -25,11 +25,6 @@ impl SourceSet {
         Self(self.0 | other.0)
     }
 
-    /// The lowest index.
-    pub(super) fn first(self) -> usize {
-        self.0.trailing_zeros() as usize
-    }
-
     pub(super) fn includes(self, other: Self) -> bool {
         self.with(other) == self
     }

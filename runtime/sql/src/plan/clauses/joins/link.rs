@@ -8,6 +8,7 @@ mod errors;
 mod relations;
 
 use levada_api::{JoinKindWord, WindowBoundWord};
+use levada_model::limits::{EARLIER_JOIN_GRACE_MS, GRACE_MS_DEFAULT};
 
 use super::conditions::SourceSet;
 use super::span::TimeSpan;
@@ -22,9 +23,6 @@ use crate::plan::planner::{Mode, Wish};
 use crate::plan::relations::relation::{ENDLESS_MS, Relation, keeps_unmatched};
 use crate::plan::relations::shape::{KeyPart, Kind, Shape, has_value};
 use crate::syntax::{self, Expr};
-
-/// What a grace that the planner sets allows for the disorder of the records themselves, as the default grace does.
-const DISORDER_MS: u64 = 60_000;
 
 /// The join of all earlier sources with the next one.
 #[derive(Clone)]
@@ -235,7 +233,11 @@ impl Link {
         self.pairs = key.iter().map(|index| self.pairs[*index].clone()).collect();
         let is_swapped = own_keys[0].is_some() && own_keys[1].is_none();
         let continues = names.planner.mode != Mode::Bounded;
-        let needs_stream = continues && (wish == Wish::Stream || self.clause.grace_ms.is_some());
+        let needs_stream = if continues {
+            wish == Wish::Stream || self.clause.grace_ms.is_some()
+        } else {
+            self.clause.source.as_of.is_some()
+        };
         let looks_up = self.sides[usize::from(is_swapped)].shape.kind.sees_own_time(needs_stream)
             && tables != [false, false]
             && self.sides[usize::from(!is_swapped)].has_versions;
@@ -254,6 +256,14 @@ impl Link {
             let detail = "a join of two streams needs a limit in time: write WITHIN 1 HOUR before ON, or a condition such as b.ROWTIME \
                           BETWEEN a.ROWTIME AND a.ROWTIME + INTERVAL '1' HOUR";
             return Err(SqlError::invalid(self.clause.span, detail));
+        }
+        if tables == [false, false] && continues && !self.is_inner() && self.clause.grace_ms.is_none() {
+            if !names.planner.settings.is_stored {
+                let detail = "an outer join of two streams gives a row without a partner when none can come any more, so it \
+                              must state how long it waits for late records: add `GRACE PERIOD 1 MINUTE` before ON";
+                return Err(SqlError::invalid(self.clause.span, detail));
+            }
+            self.clause.grace_ms = Some(EARLIER_JOIN_GRACE_MS);
         }
         self.shape = self.followed_shape(wish, names)?;
         Ok(self)
@@ -294,8 +304,8 @@ impl Link {
         [self.sides[0].new_time, self.sides[1].new_time] = span.other_times(&self.sides);
         // An earlier join gives its rows in the order of the later time, so each of the two times is out of order by
         // its span.
-        if self.sides[0].new_time.is_some() && self.sides[0].spread_ms > 0 {
-            self.clause.grace_ms.get_or_insert(DISORDER_MS + self.sides[0].spread_ms.min(ENDLESS_MS));
+        if self.sides[0].new_time.is_some() && self.sides[0].spread_ms > 0 && self.is_inner() {
+            self.clause.grace_ms.get_or_insert(GRACE_MS_DEFAULT + self.sides[0].spread_ms.min(ENDLESS_MS));
         }
         Ok(self)
     }

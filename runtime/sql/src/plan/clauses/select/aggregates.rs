@@ -36,7 +36,7 @@ impl Select<'_> {
         let shape = self.shape_of_groups()?.project(&outputs);
         let has_groups = !groups.is_empty();
         let subtracts = rows.shape.kind == Kind::Table && !is_bounded;
-        let clauses = Clauses { groups: groups.to_vec(), outputs, having, keeps_null: is_bounded, subtracts };
+        let clauses = Clauses { groups: groups.to_vec(), outputs, having, has_array_key: is_bounded, subtracts };
         let mut grouping = Grouping::new(clauses, &self.names)?;
         let time =
             time.filter(|time| !has_value(&rows.shape.times, time)).map_or(Ok(None), |time| grouping.add_time(time))?;
@@ -48,8 +48,11 @@ impl Select<'_> {
         }
         if let Operation::Aggregate(aggregate) = &mut rows.operation {
             aggregate.emit = self.emit();
-            aggregate.window =
-                self.query.window.map(|clause| grouping::window(&clause, self.emit().is_some())).transpose()?;
+            let rows_wait = self.emit().is_some() && !is_bounded;
+            let earlier_grace_ms = (rows_wait && self.names.planner.settings.is_stored).then_some(0);
+            let window =
+                self.query.window.map(|clause| Window { grace_ms: clause.grace_ms.or(earlier_grace_ms), ..clause });
+            aggregate.window = window.map(|clause| grouping::window(&clause, rows_wait)).transpose()?;
             aggregate.has_one_row = !has_groups && aggregate.window.is_none();
         }
         Ok(rows)

@@ -234,7 +234,7 @@ fn compare(operands: Vec<Relation>, set: &SetOperation, planner: &Planner<'_>) -
         if set.is_all {
             let call = row_number(selected.values().into_iter().cloned().collect(), Vec::new(), set.span);
             let number = Column::new("the copy", Type::BigInt);
-            rows = rows.then(Operation::Over { calls: vec![(number.name.clone(), call)], grace_ms: 0 }, [number]);
+            rows = rows.then(Operation::Over { calls: vec![(number.name.clone(), call)], grace_ms: Some(0) }, [number]);
         }
         let names = Names::of_columns(&rows.columns, planner);
         let mut outputs = Outputs::of_columns(&rows.columns)?;
@@ -251,6 +251,6 @@ fn compare(operands: Vec<Relation>, set: &SetOperation, planner: &Planner<'_>) -
     let names = Names::of_columns(&rows.columns, planner);
     let subtracts = rows.shape.kind == Kind::Table;
     let clauses =
-        Clauses { groups, outputs: selected, having: Some(parse_expression(having)?), keeps_null: true, subtracts };
+        Clauses { groups, outputs: selected, having: Some(parse_expression(having)?), has_array_key: true, subtracts };
     Grouping::new(clauses, &names)?.into_relation(rows, Vec::new(), Shape::of_kind(Kind::Table), &names)
 }

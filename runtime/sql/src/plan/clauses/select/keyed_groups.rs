@@ -72,7 +72,8 @@ impl Select<'_> {
         let sees_one_version = self.names.planner.sources.borrow().iter().all(|source| source.is_table)
             || (self.mode() == Mode::Bounded
                 && self.query.sources().nth(index).is_some_and(|written| {
-                    written.current_rows.is_some() || temporal::implies_current_rows(written, &stored.declaration)
+                    written.current_rows.is_some()
+                        || temporal::implies_current_rows(written, &stored.declaration, self.names.planner)
                 }));
         has_key && stored.declaration.is_table() && !source.is_windowed() && self.sets.is_empty() && sees_one_version
     }

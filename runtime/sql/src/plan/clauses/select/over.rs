@@ -190,10 +190,15 @@ impl Select<'_> {
             added.into_iter().map(|(column, call)| (column.clone(), (column.name, call))).unzip();
         // The grace is no part of the calls, because it may change while the state stays.
         let graces = calls.iter_mut().filter_map(|(_, call)| over_window(call)?.grace_ms.take());
-        let grace_ms = graces.max().unwrap_or(0);
+        let grace_ms = graces.max().or(self.names.planner.settings.is_stored.then_some(0));
         let plan = OverPlan::new(&rows.types(), &calls, None)?;
         if continues {
             plan.check_continuous()?;
+            if grace_ms.is_none() {
+                let detail = "in a query that continues, OVER sorts the rows by time, so it must state how long it waits \
+                              for late records: add `GRACE PERIOD 1 MINUTE` before its closing parenthesis";
+                return Err(SqlError::invalid(span, detail));
+            }
             let window = over_window(&mut calls[0].1).expect("it has OVER").clone();
             let first = &window.order_by[0].value;
             let kind = rows.shape.kind.without_key();

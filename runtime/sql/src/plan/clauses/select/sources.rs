@@ -84,7 +84,10 @@ impl Select<'_> {
                 () => wish,
             };
             let mut rows = match self.inner[index].take() {
-                Some(inner) => inner.build(&self.wanted_of(index, wish))?,
+                Some(inner) => {
+                    let wanted = self.wanted_of(index, wish);
+                    temporal::build_source(source, self.names.planner, || inner.build(&wanted))?
+                }
                 // Its join computes the rows of a function.
                 None if self.names.sources[index].stored.is_none() => Relation::one_row(),
                 None => self.scan(index, source)?,
@@ -213,6 +216,7 @@ impl Select<'_> {
                 source.columns.iter().any(|column| column.sql_type.contains(|part| *part == Type::ANY_DIGITS));
         }
         let conditions: Vec<_> = self.conditions.iter().chain(self.joins.iter().flat_map(JoinClause::values)).collect();
+        let is_current = temporal::implies_current_rows(written, declaration, planner);
         let named = &mut planner.sources.borrow_mut()[stored.index];
         named.fields.clone_from(&source.fields);
         named.paths = expectations::paths(&[self.values(), conditions.clone()].concat(), index, &self.names);
@@ -227,8 +231,6 @@ impl Select<'_> {
             key_columns: KeyColumns::with_spellings(&row),
             ..TopicRead::default()
         };
-        let is_current = planner.selected_tables.borrow().contains(&stored.index)
-            || (planner.mode == Mode::Bounded && temporal::implies_current_rows(written, declaration));
         let scan = Scan { name: declaration.name.clone(), row, read, needs_history: false, is_current };
         let shape = Shape::of_declaration(declaration, source.span)?;
         let columns = source.columns.iter().map(|column| Column::new(&column.name, column.sql_type.clone())).collect();

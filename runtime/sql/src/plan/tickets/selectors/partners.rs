@@ -75,19 +75,13 @@ impl Partners {
 
 impl Selection<'_> {
     /// The terms for the next side that lacks a selector, and whose partners have one. `lists` gets the rows of their
-    /// values. None if there is no such side, or if that side is a table whose join must be built again.
+    /// values. None if there is no such side.
     pub(super) fn derive(&self, result: &Relation, lists: &mut Vec<Relation>) -> Result<Option<Derived>, SqlError> {
         let needed = self.strongest();
         if !needed.is_equality {
             return Ok(None);
         }
         for rows in result.inputs_first() {
-            if let Some(table) = self.implied_versions(rows)
-                && self.needs_selector(rows, 1, needed)
-            {
-                self.planner.note_selected_table(table);
-                return Ok(None);
-            }
             for Partners { id, pairs } in self.partners.iter().filter(|partners| partners.id.is_in(rows)) {
                 let is_new = self.derived.iter().all(|derived| derived.id != *id);
                 if !is_new || !self.needs_selector(rows, id.side, needed) {

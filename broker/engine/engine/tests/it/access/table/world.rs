@@ -132,6 +132,7 @@ pub(super) fn counting() -> ProcessorSpec {
         emit,
         idle_ms: None,
         shared_time: false,
+        has_default_grace: false,
         state_bytes_max: None,
         late: None,
         sink_key,

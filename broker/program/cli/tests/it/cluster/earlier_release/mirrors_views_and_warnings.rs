@@ -108,8 +108,9 @@ async fn read_the_last_commit_of_the_mirror(server: &Server) {
         let age = format!("the rows of {table} are as of 2024-03-31T10:01:10.596Z");
         wait_for_warning(server, &format!("{columns} FROM {table} ORDER BY 1"), rows, &age).await;
     }
-    let look_ups = "greeted may be wrong: a stream looks up rows of a mirror";
-    wait_for_warning(server, "name FROM greeted", "Ana", look_ups).await;
+    let look_ups = "may be wrong: before 0.5.0, a stream did not wait for the mirror";
+    wait_for_warning(server, "name FROM greeted", "Ana", &format!("greeted {look_ups}")).await;
+    wait_for_warning(server, "name FROM located", "North", &format!("located {look_ups}")).await;
 
     let error = server.pipe(&["sql"], "SELECT * FROM notes").failed(1);
     assert!(error.contains("it has no primary key") && error.contains("mirror-table-failed"), "{error}");

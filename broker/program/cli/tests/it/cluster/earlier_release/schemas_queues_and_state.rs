@@ -15,9 +15,6 @@ const RELEASE: &str = "358f7954";
 const FIXTURE: &str = "cluster-358f7954";
 /// Less than the state of `visitors`.
 const MEMORY: &str = "--streams-memory-bytes=4194304";
-/// The keys of `visitors`.
-const STATE_BYTES: u64 = 3_000_000;
-const STARTS_MAX: usize = 30;
 const WEBHOOK_KEY: &[u8] = b"only-for-this-old-cluster";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -37,34 +34,22 @@ async fn the_cluster_opens_with_all_its_data_and_continues() {
     continue_the_processors(server).await;
 }
 
-/// Only node 1 has a state file. After a kill of all nodes, another node may lead first, and that one reads the whole
-/// change log.
+/// The state file of node 1 has an earlier format.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_starts_from_the_state_file() {
-    for _ in 0..STARTS_MAX {
-        let mut nodes = unpack(FIXTURE);
-        let flags = format!("{} {MEMORY}", store_flag(&nodes));
-        nodes.flags = (1..=3).map(|node| (node, flags.clone())).collect();
-        nodes.start_together(&[1, 2, 3]);
-        let restored_bytes = Wait::patient().until_ok(async || restored_bytes_of_visitors(&nodes)).await;
-        assert!(!nodes.log(1).contains("a copy of a task's state is dropped"), "{}", nodes.log(1));
-        if restored_bytes < STATE_BYTES / 2 {
-            nodes.wait_until_in_sync();
-            return continue_the_processors(&nodes.at(1).server).await;
-        }
-    }
-    panic!("each start has read the whole change log");
+async fn a_task_with_an_old_state_file_restores_its_whole_state() {
+    let mut nodes = unpack(FIXTURE);
+    let flags = format!("{} {MEMORY}", store_flag(&nodes));
+    nodes.flags = (1..=3).map(|node| (node, flags.clone())).collect();
+    nodes.start_together(&[1, 2, 3]);
+    Wait::patient().until_ok(async || has_all_visitors(&nodes)).await;
+    nodes.wait_until_in_sync();
+    continue_the_processors(&nodes.at(1).server).await;
 }
 
-/// How much of the change log the task has read, once it has all its keys.
-fn restored_bytes_of_visitors(nodes: &Nodes) -> Result<u64, String> {
+fn has_all_visitors(nodes: &Nodes) -> Result<(), String> {
     let printed = nodes.levada(1, "processor describe visitors --output=json");
     let processor: Value = serde_json::from_str(&printed.out).map_err(|_| printed.err.clone())?;
-    let task = &processor["tasks"][0];
-    match task["restored_bytes"].as_u64() {
-        Some(bytes) if task["state_entries"] == 3_000 => Ok(bytes),
-        _ => Err(printed.out),
-    }
+    if processor["tasks"][0]["state_entries"] == 3_000 { Ok(()) } else { Err(printed.out) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -90,7 +90,7 @@ async fn with_source_an_output_that_does_not_fit_the_schema_fails_its_record() {
 #[tokio::test]
 async fn without_a_format_the_second_format_in_any_task_warns_until_the_definition_has_one() {
     let (broker, orders) = Broker::with_orders(2, OrderForm::Avro).await;
-    broker.run(setting_five(None), in_partition(0, [orders.record("a", 5)])).await;
+    broker.run_without_format(setting_five(None), in_partition(0, [orders.record("a", 5)])).await;
     assert_eq!((broker.try_out(&setting_five(None)).await.warning, broker.mixed_formats().await), (None, Vec::new()));
 
     offsets(&produce(&broker, "in", in_partition(1, [orders.record("b", 1)])).await);
@@ -99,9 +99,9 @@ async fn without_a_format_the_second_format_in_any_task_warns_until_the_definiti
     assert!(warning.starts_with("the values in out have mixed formats"), "{warning}");
     assert!(warning.ends_with("(1 with a schema, 1 without)"), "{warning}");
     let tried = broker.try_out(&setting_five(None)).await;
-    assert_eq!(tried.warning.as_ref(), Some(warning));
+    assert_eq!(tried.warning, None, "a new definition has one format");
     let rows: Vec<_> = tried.rows.into_iter().map(|row| row.record).collect();
-    assert_eq!(rows, [orders.record("a", 5).record, five_as_json("b")]);
+    assert_eq!(rows, [five_as_json("a"), five_as_json("b")]);
 
     put(&broker, parsed(&setting_five(Some("json")))).await;
     assert_eq!(broker.mixed_formats().await, [""; 0]);
@@ -135,11 +135,8 @@ fn the_records_of_a_stateful_module_follow_the_format_also_after_a_repartitionin
             let sink = &setting_five(format)["sink"];
             let document = json!({"group_by": {"json": "/k"}, "stateful": {"module": "twice"}, "sink": sink});
             let (tried, stored) = broker.try_and_run(document, vec![orders.record("a", 5)]).await;
-            let passed = if format.is_some() { five_as_json("a") } else { orders.record("a", 5).record };
-            assert_eq!(stored, [passed, record("a", "7").record]);
-            assert_eq!(tried.warning.is_some(), format.is_none());
-            let expected = usize::from(format.is_none());
-            long_wait().until("it is reported", async || broker.mixed_formats().await.len() == expected).await;
+            assert_eq!(stored, [five_as_json("a"), record("a", "7").record]);
+            assert_eq!((tried.warning, broker.mixed_formats().await), (None, Vec::new()));
         }
     });
 }

@@ -142,7 +142,8 @@ fn a_query_that_skips_all_records_does_not_replace_the_rows() {
     on_one_node(async |node| {
         let total = "CREATE TABLE total AS SELECT vehicle, SUM(km) AS km FROM trips GROUP BY vehicle";
         start_project(&node, total, "total").await;
-        apply(&node, &format!("{SOURCES}; {total}").replace("vehicle", "vehikle")).await;
+        apply(&node, &format!("{SOURCES}; {total}").replace("km INT)", "km INT, at BIGINT) WITH (TIMESTAMP='at')"))
+            .await;
         let engine = node.processors.engine();
         engine.wait_for_image(|image| image.running_rebuilds().next().is_none()).await;
         assert_says(json!(node.rows("SHOW QUERIES").await).to_string(), "--accept-errors total");
@@ -382,7 +383,8 @@ fn a_lost_key_cannot_be_accepted() {
 fn a_view_that_looks_up_rows_in_a_rebuilt_table_warns_after_each_rebuild() {
     on_one_node(async |node| {
         let table = FLEET.replace("MATERIALIZED VIEW", "TABLE");
-        let view = LOOK_UP.replace("STREAM", "MATERIALIZED VIEW");
+        let view =
+            LOOK_UP.replace("STREAM", "MATERIALIZED VIEW").replace("fleet", "fleet FOR SYSTEM_TIME AS OF t.ROWTIME");
         start_project(&node, &format!("{table}; {view}"), "joined").await;
         for region in ["country", "UCASE(region)"] {
             assert_eq!(column(&node, "region", "joined").await.1, "");

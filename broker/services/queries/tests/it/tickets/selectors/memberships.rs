@@ -184,10 +184,10 @@ fn a_room_that_has_left_a_team_admits_none_of_its_posts() {
                 "r.team AS n FROM posts p JOIN rooms r ON r.id = p.room \
                  WHERE p.team = ? AND p.room IN (SELECT room FROM members WHERE member = ?)"
                     .to_owned(),
-                json!([7, 7, 7]),
+                json!([7, 8, 8]),
             ),
-            // A common table, and a text that asks for the earlier rows, keep them.
-            ("r.team AS n FROM posts p JOIN rooms r ON r.id = p.room WHERE p.team = ?".to_owned(), json!([7, 7, 7])),
+            ("r.team AS n FROM posts p JOIN rooms r ON r.id = p.room WHERE p.team = ?".to_owned(), json!([7, 8, 8])),
+            // Only a text that asks for the earlier rows keeps them.
             (
                 format!(
                     "p.n FROM posts p JOIN {own} FOR SYSTEM_TIME AS OF p.ROWTIME r ON r.id = p.room WHERE p.team = ?"
@@ -231,14 +231,14 @@ fn a_page_that_names_a_room_reads_only_that_room_and_only_as_its_member() {
 }
 
 #[test]
-fn the_maker_is_warned_of_a_customer_s_query_that_reads_all_rows_and_of_a_join_without_its_words() {
+fn the_maker_is_warned_of_a_customer_s_query_that_reads_all_rows() {
     on_one_node(async |node| {
         declare(&node, KINDS[0]).await;
         for (rest, words) in [
             ("n FROM posts WHERE ABS(team) = ?", "all rows of posts"),
             ("n FROM posts WHERE room IN (SELECT room FROM members WHERE ABS(member) = ?)", "all rows of members"),
             ("n FROM posts WHERE team = ? AND author NOT IN (SELECT id FROM people)", "all rows of people"),
-            ("u.n FROM posts p JOIN people u ON u.id = p.author WHERE p.team = ?", "FOR CURRENT ROWS"),
+            ("u.n FROM posts p JOIN people u ON u.id = p.author WHERE p.team = ?", ""),
             ("n FROM posts WHERE team = ? OR author = ?", ""),
             ("n FROM posts WHERE (team = ? AND author = $) OR (team = $ AND author = ?)", ""),
             ("n FROM posts p WHERE team = ? AND NOT EXISTS (SELECT 1 FROM people WHERE id = p.author)", ""),
@@ -258,7 +258,7 @@ fn the_maker_is_warned_of_a_customer_s_query_that_reads_all_rows_and_of_a_join_w
 }
 
 #[test]
-fn a_join_by_time_after_a_selected_table_keeps_the_rows_of_that_time_and_warns() {
+fn a_join_by_time_after_a_selected_table_keeps_the_rows_of_that_time() {
     on_one_node(async |node| {
         declare(&node, KINDS[0]).await;
         pass(Duration::from_secs(1)).await;
@@ -266,14 +266,7 @@ fn a_join_by_time_after_a_selected_table_keeps_the_rows_of_that_time_and_warns()
         let text = "SELECT u.n FROM posts p JOIN (SELECT * FROM rooms WHERE team = ?) r ON r.id = p.room \
                     JOIN people FOR SYSTEM_TIME AS OF p.ROWTIME u ON u.id = r.team WHERE p.team = ?";
         let warnings = node.queries.check_ticket_query(&me(), &ticket_query(text)).await.expect(text);
-        assert!(
-            warnings
-                .iter()
-                .map(ToString::to_string)
-                .collect::<String>()
-                .contains("keeps the records of a row that has left"),
-            "{warnings:?}"
-        );
+        assert!(warnings.is_empty(), "{warnings:?}");
         let lines = lines_of(&mut run(&node, text).await.expect(text), text).await;
         assert_eq!(numbers(&lines), json!([70, 70, 70]));
     });

@@ -1,7 +1,5 @@
 //! Calls of modules in `ON`. A join calls none itself, so each call is a step of one side, or follows the join.
 
-use levada_api::JoinKindWord;
-
 use super::{Link, Side};
 use crate::error::SqlError;
 use crate::plan::catalog::Column;
@@ -9,7 +7,7 @@ use crate::plan::clauses::joins::JoinClause;
 use crate::plan::clauses::outputs::Outputs;
 use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees::{self, rewrite};
-use crate::plan::planner::{Mode, Wish};
+use crate::plan::planner::Wish;
 use crate::plan::relations::relation::Relation;
 use crate::syntax::Expr;
 
@@ -29,10 +27,7 @@ impl Link {
         if !has_calls || plain.as_ref().is_ok_and(|link| !link.is_once()) {
             return plain;
         }
-        // Releases ran such a join without a key, and so with the current rows of a table.
-        let wants_current_rows = names.planner.mode == Mode::Bounded && clause.clause.kind == JoinKindWord::Inner;
-        let sides =
-            sides.map(|side| Side { may_call: true, has_versions: side.has_versions && !wants_current_rows, ..side });
+        let sides = sides.map(|side| Side { may_call: true, ..side });
         Self::new(clause, next, sides, later, wish, names)
     }
 

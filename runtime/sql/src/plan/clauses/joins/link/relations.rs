@@ -15,35 +15,10 @@ use crate::plan::relations::shape::Kind;
 use crate::syntax::{Expr, Name};
 
 impl Link {
-    /// The side of the table, if a stream gets the rows of its own times although the text does not ask for them.
-    pub(in crate::plan::clauses::joins) fn implied_versions(&self) -> Option<usize> {
-        match self.method {
-            Method::Follows { is_swapped, looks_up: true } if self.clause.source.as_of.is_none() => {
-                Some(usize::from(!is_swapped))
-            }
-            _ => None,
-        }
-    }
-
-    /// Whether `ON` has a selector of a ticket for this side.
-    pub(in crate::plan::clauses::joins) fn selects(&self, side: usize, names: &Names<'_>) -> bool {
-        let mut own = self.conditions.iter().filter(|term| self.sides[side].sources.can_compute(term, names));
-        names.planner.ticket.as_ref().is_some_and(|ticket| own.any(|term| ticket.selects(term)))
-    }
-
     /// Warns if it does not see the current rows where a user expects them, and if its state grows without an end.
     pub(in crate::plan::clauses::joins) fn warn(&self, names: &Names<'_>) {
         let alias = Name::exact(&names.sources[self.next].alias);
-        if let (Some(side), Mode::Bounded) = (self.implied_versions(), names.planner.mode) {
-            let table = Name::exact(&names.sources[self.sides[side].sources.first()].alias);
-            names.planner.warn(format!(
-                "in the join with {table}, each record gets the table's row of its own time, which compaction can remove: after the \
-                 table, write FOR CURRENT ROWS, or FOR SYSTEM_TIME AS OF and the time of the stream before it. That clause keeps no \
-                 replaced rows: raise min.compaction.lag.ms of the table's topic, or store the join with CREATE STREAM … AS SELECT \
-                 before they are compacted"
-            ));
-        }
-        if self.looks_up() && !self.sides.iter().any(Side::is_stream) {
+        if self.looks_up() && self.clause.source.as_of.is_none() && !self.sides.iter().any(Side::is_stream) {
             names.planner.warn(format!(
                 "in the join with {alias}, each row gets the table's row of its own time, but the same query run once gets the current \
                  row: for the current rows, use CREATE TABLE, without a window and without GRACE PERIOD"
@@ -90,7 +65,6 @@ impl Link {
             within_ms: self.clause.within_ms,
             grace_ms: self.clause.grace_ms,
             keeps_left_time: false,
-            has_as_of: self.clause.source.as_of.is_some(),
         };
         let [left, right] = inputs;
         let joined = if join.reads_table[1] && !self.looks_up() {
